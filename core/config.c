@@ -487,6 +487,13 @@ void config_string(const struct config *c, int option, struct buf *out) {
     pthread_mutex_unlock(lock);
 }
 
+bool config_has_text(const struct config *c, int option) {
+    char *text = config_c_string(c, option);
+    bool has_text = *text;
+    mem_free(text);
+    return has_text;
+}
+
 char *config_c_string(const struct config *c, int option) {
     struct buf text = {0};
     config_string(c, option, &text);

@@ -163,6 +163,7 @@ bool config_is_set(const struct config *config, int option);
 struct config_limit config_buffer_limit(const struct config *config, int option, enum config_class class);
 void config_string(const struct config *config, int option, struct buf *out); /* appends */
 char *config_c_string(const struct config *config, int option); /* a copy with a terminating 0, which the caller must free */
+bool config_has_text(const struct config *config, int option); /* the text is not empty */
 /* The rules of a CONFIG_KEYS. *held is the caller's own reference, NULL at first, which it drops in the end. It is renewed if the option has
  * changed, so that no lock is needed otherwise. */
 const struct matcher *config_matcher(const struct config *config, int option, struct matcher **held);

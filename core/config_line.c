@@ -19,14 +19,6 @@ void config_setting_fini(struct config_setting *s) {
 
 static bool is_space(uint8_t c) { return c == ' ' || c == '\t'; }
 
-static int hex(uint8_t c) {
-    if (c >= '0' && c <= '9') return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
-static uint8_t unescape(uint8_t c) { return c == 'n' ? '\n' : c == 'r' ? '\r' : c == 't' ? '\t' : c == 'b' ? '\b' : c == 'a' ? '\a' : c; }
-
 /* Reads a quoted word; *at is at its opening quote. Returns false if no quote closes it, or if no space follows. */
 static bool read_quoted(struct bytes line, size_t *at, struct buf *word) {
     uint8_t quote = line.data[(*at)++];
@@ -37,13 +29,13 @@ static bool read_quoted(struct bytes line, size_t *at, struct buf *word) {
             ++*at;
             return *at == line.len || is_space(line.data[*at]);
         }
-        if (c == '\\' && quote == '"' && left > 3 && line.data[*at + 1] == 'x' && hex(line.data[*at + 2]) >= 0 &&
-            hex(line.data[*at + 3]) >= 0) {
-            buf_put_byte(word, (uint8_t)(hex(line.data[*at + 2]) * 16 + hex(line.data[*at + 3])));
+        if (c == '\\' && quote == '"' && left > 3 && line.data[*at + 1] == 'x' && text_hex_digit(line.data[*at + 2]) >= 0 &&
+            text_hex_digit(line.data[*at + 3]) >= 0) {
+            buf_put_byte(word, (uint8_t)(text_hex_digit(line.data[*at + 2]) * 16 + text_hex_digit(line.data[*at + 3])));
             *at += 3;
         } else if (c == '\\' && left > 1 && (quote == '"' || line.data[*at + 1] == '\'')) {
             ++*at;
-            buf_put_byte(word, quote == '"' ? unescape(line.data[*at]) : line.data[*at]);
+            buf_put_byte(word, quote == '"' ? text_unescape(line.data[*at]) : line.data[*at]);
         } else {
             buf_put_byte(word, c);
         }

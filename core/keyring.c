@@ -14,11 +14,6 @@ static void add_key(struct keyring *ring, const char *purpose, const uint8_t sec
     (void)failed;
 }
 
-static struct bytes without_comment(struct bytes line) {
-    const uint8_t *comment = line.len ? memchr(line.data, '#', line.len) : NULL;
-    return text_trim(comment ? bytes_of(line.data, (size_t)(comment - line.data)) : line);
-}
-
 static bool read_key(struct bytes line, uint8_t secret[KEYRING_KEY_BYTES]) {
     size_t len = 0;
     const char *end;
@@ -36,7 +31,7 @@ enum status keyring_parse(struct keyring *ring, const char *purpose, struct byte
     enum status status = STATUS_ERR_INVALID;
     if (!text_begin(&text, error)) return status;
     for (; text.len; number++) {
-        struct bytes line = without_comment(text_take_line(&text));
+        struct bytes whole = text_take_line(&text), line = text_trim(text_take_until(&whole, '#'));
         if (!line.len) continue;
         if (!read_key(line, secret)) {
             buf_printf(error, "line %u: a key is 64 hex digits; make one with: openssl rand -hex 32", number);

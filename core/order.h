@@ -9,4 +9,9 @@ static inline int order_u64(const void *a, const void *b) {
     return (x > y) - (x < y);
 }
 
+static inline int order_u32(const void *a, const void *b) {
+    uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
+    return (x > y) - (x < y);
+}
+
 #endif

@@ -88,6 +88,20 @@ size_t text_read_utf8(struct bytes text, uint32_t *out) {
     return code < least[len] || (code >= 0xd800 && code < 0xe000) || code > 0x10ffff ? 0 : len;
 }
 
+size_t text_printable_bytes(struct bytes text) {
+    uint32_t code = 0;
+    size_t len = text_read_utf8(text, &code);
+    return code < 0x20 || (code >= 0x7f && code < 0xa0) ? 0 : len;
+}
+
+int text_hex_digit(uint8_t c) {
+    if (c >= '0' && c <= '9') return c - '0';
+    c |= 0x20;
+    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
+}
+
+uint8_t text_unescape(uint8_t c) { return c == 'n' ? '\n' : c == 'r' ? '\r' : c == 't' ? '\t' : c == 'b' ? '\b' : c == 'a' ? '\a' : c; }
+
 struct time_text text_of_time(int64_t unix_ms) {
     struct time_text out;
     int64_t ms = (unix_ms % 1000 + 1000) % 1000;

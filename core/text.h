@@ -19,6 +19,10 @@ bool text_take_suffix(struct bytes *text, struct bytes suffix);
 void text_put_quoted(struct buf *out, struct bytes text); /* in double quotes and printable ASCII, as MONITOR shows it */
 /* Returns the length of the UTF-8 character at the front of a text that is not empty, or 0 if it is malformed. `out` may be NULL. */
 size_t text_read_utf8(struct bytes text, uint32_t *out);
+size_t text_printable_bytes(struct bytes text); /* as text_read_utf8, but also 0 for a control character */
+int text_hex_digit(uint8_t c);                  /* -1: it is none */
+uint8_t text_unescape(uint8_t c);               /* what `c` means behind a backslash: 'n' is a line feed */
+
 struct time_text {
     char text[32];
 };

@@ -5,6 +5,7 @@
 #include <stdio.h>
 
 #include "core/locks.h"
+#include "core/minmax.h"
 #include "gossip/services/far_values.h"
 #include "gossip/replication/holdings.h"
 #include "gossip/services/lost_writes.h"
@@ -151,8 +152,6 @@ static void take_event(struct gossip *g, const struct gossip_event *event) {
 
 static struct now look_at_clock(const struct gossip *g) { return gossip_now(g, g->config.clock.now(g->config.clock.self)); }
 
-static int64_t earlier(int64_t a, int64_t b) { return a < b ? a : b; }
-
 /* Sending a batch of n writes saves n - 1 frames. So after a batch of n writes, the next one waits (n - 1) * QUIET_US. Clients that write less
  * often than every QUIET_US never wait. It waits longer than PROMPT_US, up to batch_us, only if they write more often than every BUSY_US.
  *
@@ -173,16 +172,16 @@ static uint64_t send_new(struct gossip *g) {
 
 static int64_t wait_after(int64_t writes) {
     if (writes * BUSY_US > PROMPT_US) return writes * BUSY_US;
-    return writes ? earlier((writes - 1) * QUIET_US, PROMPT_US) : 0;
+    return writes ? min_i64((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
 /* A time in the past is the credit that is left. Without neighbours, a batch would only wait in the next bundle. */
 static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
     if (g->replication->publish.turn) return g->now.mono_us; /* the batch goes on */
     int64_t bundle_us = g->relay.sent_us + g->config.region_batch_us;
-    if (writes > 1 && bundle_us > g->now.mono_us && !has_neighbours(g)) return earlier(bundle_us, g->now.mono_us + g->config.batch_us);
-    int64_t credit_us = earlier(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(writes) : 0);
-    return g->now.mono_us + earlier(-credit_us, earlier(wait_after(writes), g->config.batch_us));
+    if (writes > 1 && bundle_us > g->now.mono_us && !has_neighbours(g)) return min_i64(bundle_us, g->now.mono_us + g->config.batch_us);
+    int64_t credit_us = min_i64(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(writes) : 0);
+    return g->now.mono_us + min_i64(-credit_us, min_i64(wait_after(writes), g->config.batch_us));
 }
 
 /* Without members, a batch only trims the replication log. That costs as much for one write in a shard as for several, so a moderate load
@@ -233,41 +232,41 @@ static int64_t do_what_is_due(struct gossip *g, enum gossip_event_kind event) {
     members_save(g);
     publish_held(g);
     publish_in_turn(g, event);
-    next = earlier(next, publish_held(g));
+    next = min_i64(next, publish_held(g));
     members_tick(g);
     members_save(g);
     foreign_tick(g);
     one_way_tick(g);
     behind_tick(g);
-    next = earlier(next, founding_tick(g));
+    next = min_i64(next, founding_tick(g));
     stable_tick(g);
-    next = earlier(next, histories_tick(g));
-    next = earlier(next, pulls_tick(g));
-    next = earlier(next, digests_tick(g));
-    next = earlier(next, views_tick(g)); /* one call in each line, since C leaves the order of arguments open */
-    next = earlier(next, awaited_tick(g));
-    next = earlier(next, express_tick(g));
-    next = earlier(next, relay_due(g));
-    next = earlier(next, uses_tick(g));
-    next = earlier(next, holdings_tick(g));
+    next = min_i64(next, histories_tick(g));
+    next = min_i64(next, pulls_tick(g));
+    next = min_i64(next, digests_tick(g));
+    next = min_i64(next, views_tick(g)); /* one call in each line, since C leaves the order of arguments open */
+    next = min_i64(next, awaited_tick(g));
+    next = min_i64(next, express_tick(g));
+    next = min_i64(next, relay_due(g));
+    next = min_i64(next, uses_tick(g));
+    next = min_i64(next, holdings_tick(g));
     written_tick(g);
     holders_tick(g);
-    next = earlier(next, elsewhere_tick(g));
-    next = earlier(next, fill_tick(g));
-    next = earlier(next, fetches_tick(g));
-    next = earlier(next, key_names_tick(g));
-    next = earlier(next, outdated_tick(g));
+    next = min_i64(next, elsewhere_tick(g));
+    next = min_i64(next, fill_tick(g));
+    next = min_i64(next, fetches_tick(g));
+    next = min_i64(next, key_names_tick(g));
+    next = min_i64(next, outdated_tick(g));
     post_marks_release(g);
-    next = earlier(next, tokens_tick(g));
-    next = earlier(next, transfers_tick(g));
+    next = min_i64(next, tokens_tick(g));
+    next = min_i64(next, transfers_tick(g));
     joining_is_over(g);
-    next = earlier(next, retire_tick(g));
+    next = min_i64(next, retire_tick(g));
     trips_tick(g);
     lost_writes_tick(g);
     asks_send(g);
-    next = earlier(next, flows_tick(g));
-    next = earlier(next, publish_due_us(g));
-    return earlier(next, earlier(g->own.next_heartbeat_us, g->replication->stable.next_us));
+    next = min_i64(next, flows_tick(g));
+    next = min_i64(next, publish_due_us(g));
+    return min_i64(next, min_i64(g->own.next_heartbeat_us, g->replication->stable.next_us));
 }
 
 #define PAUSED_MS 100
@@ -279,7 +278,7 @@ static int64_t while_paused(struct gossip *g) {
     publish_hold_nothing(g);
     publish_dirty(g);
     stable_tick(g);
-    return earlier(earlier(next, elsewhere_tick(g)), g->replication->stable.next_us);
+    return min_i64(min_i64(next, elsewhere_tick(g)), g->replication->stable.next_us);
 }
 
 int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct now now) {
@@ -291,8 +290,8 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
     expired_tick(g);
     pull_slices_tick(g);
     int64_t next = atomic_load(&g->paused) ? while_paused(g) : do_what_is_due(g, event->kind);
-    next = earlier(next, g->replication->pulls.slices_us);
-    next = earlier(next, streams_tick(g));
+    next = min_i64(next, g->replication->pulls.slices_us);
+    next = min_i64(next, streams_tick(g));
     queued_tick(g);
     if (g->transfer.interrupted && !atomic_load(&g->paused)) next = g->now.mono_us;
     g->pace.planned_us = next;
@@ -366,7 +365,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (taken) post_marks_release(g);
     if (taken) tokens_tick(g);
     if (taken && g->services->fill.runs) fill_tick(g), fetches_send(g);
-    bool sooner = taken && earlier(earlier(relay_due(g), g->services->fetches.next_us), earlier(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
+    bool sooner = taken && min_i64(min_i64(relay_due(g), g->services->fetches.next_us), min_i64(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
     sooner = sooner || (taken && g->replication->pulls.slices_us < g->pace.planned_us);
     sooner = sooner || (taken && fetch_answers_tick(g) < g->pace.planned_us);
     sooner = sooner || (taken && streams_tick(g) < g->pace.planned_us) || g->transfer.interrupted;
@@ -404,9 +403,9 @@ void gossip_dirty(struct gossip *g, uint32_t shard) {
 /* When gossip has to be called again, because of what a client's thread has just done. */
 static int64_t due_after_flush(struct gossip *g) {
     if (g->transfer.interrupted) return g->now.mono_us;
-    int64_t next = earlier(earlier(publish_held(g), earlier(g->services->fetches.next_us, g->services->tokens.next_us)), earlier(relay_due(g), awaited_tick(g)));
-    next = earlier(next, earlier(express_send(g), key_names_tick(g)));
-    return earlier(next, publish_due_us(g));
+    int64_t next = min_i64(min_i64(publish_held(g), min_i64(g->services->fetches.next_us, g->services->tokens.next_us)), min_i64(relay_due(g), awaited_tick(g)));
+    next = min_i64(next, min_i64(express_send(g), key_names_tick(g)));
+    return min_i64(next, publish_due_us(g));
 }
 
 /* True for the first thread that finds new writes, and for the first that finds them due. Other writes go with those, so their threads

@@ -195,10 +195,7 @@ struct config *options_new(void) {
 /* A leaf has only copies, which it can always evict. */
 static void warn_of_little_memory(const struct config *config) {
     int64_t bytes = config_integer(config, OPTION_MAXMEMORY);
-    struct buf upstream = {0};
-    config_string(config, OPTION_UPSTREAM, &upstream);
-    bool is_leaf = upstream.len;
-    buf_fini(&upstream);
+    bool is_leaf = config_has_text(config, OPTION_UPSTREAM);
     if (!bytes || bytes >= MAXMEMORY_LEAST_MB << 20 || is_leaf) return;
     log_line(LOG_WARNING, "maxmemory is below %dmb: under load, this node may exceed its memory bound, or answer OOM although it can evict. "
              "Raise maxmemory, or run a leaf (see upstream)", MAXMEMORY_LEAST_MB);

@@ -4,15 +4,13 @@
 #include <sodium.h>
 #include <stdio.h>
 
+#include "core/big_endian.h"
+
 static const uint8_t MAGIC[4] = {'A', 'N', 'N', 'L'};
 enum { VERSION_AT = 4, TAG_AT = 5, NONCE_AT = 13, BODY_AT = 37 };
 _Static_assert(crypto_aead_xchacha20poly1305_ietf_NPUBBYTES == 24, "the nonce of the frame");
 _Static_assert(BODY_AT + crypto_aead_xchacha20poly1305_ietf_ABYTES == SEAL_OVERHEAD_BYTES, "the frame's parts");
 _Static_assert(crypto_aead_xchacha20poly1305_ietf_KEYBYTES == KEYRING_KEY_BYTES, "the key");
-
-static void put_word(uint8_t *at, uint64_t value) {
-    for (int i = 0; i < 8; i++) at[i] = (uint8_t)(value >> (56 - 8 * i));
-}
 
 /* ----------------------------------------------------------------- frames */
 
@@ -22,9 +20,9 @@ void frame_seal(const struct keyring *ring, struct sealer *sealer, unsigned vers
     uint8_t *frame = out->data + out->len;
     memcpy(frame, MAGIC, sizeof MAGIC);
     frame[VERSION_AT] = (uint8_t)version;
-    put_word(frame + TAG_AT, ring->tag);
+    put_big_endian(frame + TAG_AT, ring->tag, 8);
     memcpy(frame + NONCE_AT, sealer->prefix, sizeof sealer->prefix);
-    put_word(frame + NONCE_AT + 16, sealer->count++);
+    put_big_endian(frame + NONCE_AT + 16, sealer->count++, 8);
     crypto_aead_xchacha20poly1305_ietf_encrypt(frame + BODY_AT, NULL, plain.data, plain.len, frame, NONCE_AT, NULL,
                                                frame + NONCE_AT, ring->key[0]);
     out->len += SEAL_OVERHEAD_BYTES + plain.len;
@@ -42,7 +40,7 @@ enum status frame_open(const struct keyring *ring, struct bytes frame, struct bu
 
 bool frame_is_tagged(struct bytes frame, uint64_t tag) {
     uint8_t word[8];
-    put_word(word, tag);
+    put_big_endian(word, tag, 8);
     return is_frame(frame) && memcmp(frame.data + TAG_AT, word, sizeof word) == 0;
 }
 

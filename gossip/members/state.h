@@ -363,7 +363,6 @@ struct gossip {
     struct gossip_stats stats;
 };
 
-#define MS INT64_C(1000)
 
 /* transfer.c: cuts messages into frames, and joins them again. Sending finishes and frees the message. */
 void message_begin(const struct gossip *g, struct wire_writer *message, enum message_kind kind);

@@ -23,15 +23,14 @@
 
 #include <stdio.h>
 
+#include "core/minmax.h"
 #include "gossip/replication/holdings.h"
 
 #define ALONE_MS 3000
 #define ALONE_TRIPS 6 /* two connections, a table and a digest */
 #define NOTE_MS 5000
 
-static int64_t later(int64_t a, int64_t b) { return a > b ? a : b; }
-
-static int64_t stalled_us(const struct gossip *g) { return g->now.mono_us - later(g->own.since_us, g->replication->copying.progress_us); }
+static int64_t stalled_us(const struct gossip *g) { return g->now.mono_us - max_i64(g->own.since_us, g->replication->copying.progress_us); }
 
 bool joining_is_overdue(const struct gossip *g) {
     return !g->config.join_follows_progress && g->now.mono_us - g->own.since_us >= g->config.join_patience_ms * MS;
@@ -90,7 +89,7 @@ static void look_for_unlinked(struct gossip *g) {
             *until_us = 0;
             return;
         }
-        if (m->logged_indirect) *until_us = later(*until_us, m->last_message_us + 2 * g->config.down_ms * MS);
+        if (m->logged_indirect) *until_us = max_i64(*until_us, m->last_message_us + 2 * g->config.down_ms * MS);
     }
 }
 
@@ -104,12 +103,12 @@ static bool is_blocked(struct gossip *g) {
 /* True if the nodes that have sent no digest are taken for absent. A member of another region gets until it is down. The distance to an
  * address of `join` is unknown, and may be long if there are regions. An address gets its time from when a lookup has brought it. */
 static bool has_waited_for_silent(const struct gossip *g) {
-    int64_t waited_us = g->now.mono_us - later(g->own.since_us, joins_added_us(g));
-    int64_t wait_us = later(ALONE_MS, *g->config.region ? g->config.new_cluster_ms : 0) * MS, trip_us = 0;
+    int64_t waited_us = g->now.mono_us - max_i64(g->own.since_us, joins_added_us(g));
+    int64_t wait_us = max_i64(ALONE_MS, *g->config.region ? g->config.new_cluster_ms : 0) * MS, trip_us = 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (!m->near && !m->beat_us && member_may_hold(m) && member_status_of(g, m) != MEMBER_DOWN) return false;
-        trip_us = later(trip_us, round_trip_us(m));
+        trip_us = max_i64(trip_us, round_trip_us(m));
     }
     return waited_us >= wait_us + ALONE_TRIPS * trip_us && !one_way_awaits_answer(g);
 }
@@ -219,7 +218,7 @@ static int64_t progress_of_writes(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         const struct pull *p = &g->replication->shards[s].pull;
         const struct member *m = p->token ? member_find(g, p->peer) : NULL;
-        if (m && !vclock_get(&g->replication->points.reached, m->replica)) at_us = later(at_us, m->transfer.progress_us);
+        if (m && !vclock_get(&g->replication->points.reached, m->replica)) at_us = max_i64(at_us, m->transfer.progress_us);
     }
     return at_us;
 }
@@ -243,7 +242,7 @@ static int64_t progress_of_values(struct gossip *g) {
     if (has_fewer) c->ghosts_least = left;
     if (has_fewer) return g->now.mono_us;
     if (g->replication->elsewhere.pass && find_unasked(g) != UNASKED_IN_THIS_PASS && !neighbour_copies(g)) return 0;
-    for (uint32_t i = 0; i < g->member_count; i++) at_us = later(at_us, g->members[i]->transfer.progress_us);
+    for (uint32_t i = 0; i < g->member_count; i++) at_us = max_i64(at_us, g->members[i]->transfer.progress_us);
     return has_fetched ? g->now.mono_us : at_us;
 }
 
@@ -280,7 +279,7 @@ static void note_progress(struct gossip *g) {
     if (is_late(g)) {
         gossip_note(g, "the initial sync %s (join-patience-ms), so this node serves with what it has: %s",
                     joining_is_overdue(g) ? "takes too long" : "has stalled", describe(g).text);
-    } else if (g->now.mono_us - later(c->noted_us, g->own.since_us) >= NOTE_MS * MS) {
+    } else if (g->now.mono_us - max_i64(c->noted_us, g->own.since_us) >= NOTE_MS * MS) {
         c->noted_us = g->now.mono_us;
         gossip_note(g, "initial sync: %s", describe(g).text);
     }
@@ -293,7 +292,7 @@ bool joining_has_writes(const struct gossip *g) { return g->own.has_writes; }
 bool joining_is_over(struct gossip *g) {
     struct copying *c = &g->replication->copying;
     if (g->own.has_values) return true;
-    c->progress_us = later(c->progress_us, g->own.has_writes ? progress_of_values(g) : progress_of_writes(g));
+    c->progress_us = max_i64(c->progress_us, g->own.has_writes ? progress_of_values(g) : progress_of_writes(g));
     look_for_unlinked(g);
     if (is_blocked(g)) c->blocked_us = g->now.mono_us;
     note_progress(g);

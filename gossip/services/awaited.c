@@ -17,6 +17,7 @@
  * `lock` guards all of this. */
 #include <stdlib.h>
 
+#include "core/order.h"
 #include "gossip/services/services.h"
 
 #define KEYS_MAX 256u
@@ -129,15 +130,10 @@ void awaited_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     pthread_mutex_unlock(&a->lock);
 }
 
-static int by_hash(const void *a, const void *b) {
-    uint64_t x = *(const uint64_t *)a, y = *(const uint64_t *)b;
-    return (x > y) - (x < y);
-}
-
 /* Clients wait there for this key. */
 static bool is_awaited_there(const struct awaited_there *there, uint64_t key_hash, int64_t now_us) {
     if (now_us - there->heard_us > BELIEVE_MS * MS) return false;
-    return bsearch(&key_hash, there->keys, there->key_count, sizeof key_hash, by_hash) != NULL;
+    return bsearch(&key_hash, there->keys, there->key_count, sizeof key_hash, order_u64) != NULL;
 }
 
 static uint64_t order_of(uint64_t key_hash, uint64_t node) {

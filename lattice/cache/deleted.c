@@ -2,14 +2,10 @@
 
 #include <stdlib.h>
 
+#include "core/order.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/evicted_dots.h"
 #include "lattice/values/past.h"
-
-static int compare(const void *left, const void *right) {
-    uint32_t a = *(const uint32_t *)left, b = *(const uint32_t *)right;
-    return (a > b) - (a < b);
-}
 
 /* Returns the hashes of all keys, also of evicted and expired ones. Some may repeat. */
 static struct buf list_keys(const struct shard *shard) {
@@ -36,7 +32,7 @@ void deleted_note(struct deleted *d, const struct shard *shard) {
     for (uint32_t i = 1; i < replicas_count(replicas); i++)
         if (!replica_is_past(replicas, i)) vclock_raise(&d->applied, i, vclock_get(&shard->context.applied, i));
     for (size_t i = 0; i < count; i++) buf_put(&d->present, &(uint32_t){(uint32_t)hash_at(&hashes, i)}, sizeof(uint32_t));
-    if (count) qsort(d->present.data, count, sizeof(uint32_t), compare);
+    if (count) qsort(d->present.data, count, sizeof(uint32_t), order_u32);
     buf_fini(&hashes);
 }
 
@@ -71,7 +67,7 @@ bool key_dots_exceed(struct shard *shard, uint64_t key_hash, const struct vclock
 }
 
 static bool was_present(const struct deleted *d, uint32_t hash) {
-    return d->present.len && bsearch(&hash, d->present.data, d->present.len / sizeof hash, sizeof hash, compare);
+    return d->present.len && bsearch(&hash, d->present.data, d->present.len / sizeof hash, sizeof hash, order_u32);
 }
 
 static bool was_deleted(const struct deleted *d, struct shard *shard, uint64_t hash) {

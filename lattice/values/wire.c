@@ -66,10 +66,8 @@ void wire_bytes(struct wire_writer *w, struct bytes bytes) {
 }
 
 static void put_words(uint8_t *out, uint64_t high, uint64_t low) {
-    for (int i = 0; i < 8; i++) {
-        out[i] = (uint8_t)(high >> (56 - 8 * i));
-        out[8 + i] = (uint8_t)(low >> (56 - 8 * i));
-    }
+    put_big_endian(out, high, 8);
+    put_big_endian(out + 8, low, 8);
 }
 
 /* Zigzag, then an integer if it fits into 64 bits, else 16 bytes. */
@@ -231,18 +229,12 @@ struct bytes wire_read_bytes(struct wire_reader *r) {
     return bytes;
 }
 
-static uint64_t word(const uint8_t *at) {
-    uint64_t value = 0;
-    for (int i = 0; i < 8; i++) value = value << 8 | at[i];
-    return value;
-}
-
 __int128 wire_read_fixed(struct wire_reader *r) {
     unsigned __int128 folded;
     if (r->at < r->end && *r->at >= 0xc4 && *r->at <= 0xc6) {
         struct bytes words = wire_read_bytes(r);
         if (r->bad || words.len != 16) return (__int128)spoil(r);
-        folded = (unsigned __int128)word(words.data) << 64 | word(words.data + 8);
+        folded = (unsigned __int128)take_big_endian(words.data, 8) << 64 | take_big_endian(words.data + 8, 8);
     } else
         folded = wire_read_u64(r);
     if (folded == ~(unsigned __int128)0) return (__int128)spoil(r); /* -2^127: see fixed_add */
@@ -310,7 +302,7 @@ enum status wire_open_from(struct wire_reader *r, struct bytes message, struct r
     for (; r->id_count < count; r->id_count++) {
         struct bytes id = wire_read_bytes(r);
         if (r->bad || (id.len != 16 && id.len != 16 + HEIR_BYTES)) goto bad;
-        status = replicas_intern(replicas, (struct replica_id){word(id.data), word(id.data + 8)}, &r->ids[r->id_count]);
+        status = replicas_intern(replicas, (struct replica_id){take_big_endian(id.data, 8), take_big_endian(id.data + 8, 8)}, &r->ids[r->id_count]);
         if (status != STATUS_OK) goto bad;
         status = STATUS_ERR_MALFORMED;
         if (id.len > 16 && !read_heir(r, r->ids[r->id_count], id.data + 16)) goto bad;

@@ -86,14 +86,6 @@ static bool is_name(struct bytes name) {
     return good;
 }
 
-static struct bytes next_word(struct bytes *line) {
-    while (line->len && *line->data == ' ') *line = bytes_of(line->data + 1, line->len - 1);
-    const uint8_t *end = line->len ? memchr(line->data, ' ', line->len) : NULL;
-    struct bytes word = end ? bytes_of(line->data, (size_t)(end - line->data)) : *line;
-    *line = bytes_of(line->data + word.len, line->len - word.len);
-    return word;
-}
-
 static bool fail(struct buf *error, const char *format, struct bytes word) {
     char text[130];
     snprintf(text, sizeof text, "%.*s", (int)(word.len < sizeof text ? word.len : sizeof text), word.len ? (const char *)word.data : "");
@@ -107,9 +99,9 @@ bool library_read_name(struct bytes code, struct bytes *name, struct buf *error)
     if (code.len < 2 || memcmp(code.data, "#!", 2) != 0) return fail(error, "Missing library metadata%s", none);
     const uint8_t *end = memchr(code.data, '\n', code.len);
     if (!end) return fail(error, "Invalid library metadata%s", none);
-    struct bytes line = bytes_of(code.data + 2, (size_t)(end - code.data) - 2), engine = next_word(&line);
+    struct bytes line = bytes_of(code.data + 2, (size_t)(end - code.data) - 2), engine = bytes_take_word(&line);
     *name = none;
-    for (struct bytes word; (word = next_word(&line)).len;) {
+    for (struct bytes word; (word = bytes_take_word(&line)).len;) {
         if (word.len < 5 || !bytes_is(bytes_of(word.data, 5), "name=")) return fail(error, "Invalid metadata value given: %s", word);
         if (name->data) return fail(error, "Invalid metadata value, name argument was given multiple times%s", none);
         *name = bytes_of(word.data + 5, word.len - 5);

@@ -15,12 +15,7 @@ struct reading {
     bool has_any, has_default;
 };
 
-bool user_files_has_aclfile(const struct host *h) {
-    char *path = config_c_string(h->config, OPTION_ACLFILE);
-    bool has = *path;
-    mem_free(path);
-    return has;
-}
+bool user_files_has_aclfile(const struct host *h) { return config_has_text(h->config, OPTION_ACLFILE); }
 
 /* ----------------------------------------------------------------- reading */
 

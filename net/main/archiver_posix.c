@@ -29,15 +29,8 @@ struct archiver {
 };
 
 bool archiver_wanted(const struct config *config) {
-    struct buf url = {0}, from = {0}, to = {0};
-    config_string(config, OPTION_OBJECT_STORE, &url);
-    config_string(config, OPTION_RESTORE_FROM, &from);
-    config_string(config, OPTION_RESTORE_TO, &to);
-    bool wanted = url.len || from.len || to.len;
-    buf_fini(&url);
-    buf_fini(&from);
-    buf_fini(&to);
-    return wanted;
+    return config_has_text(config, OPTION_OBJECT_STORE) || config_has_text(config, OPTION_RESTORE_FROM) ||
+           config_has_text(config, OPTION_RESTORE_TO);
 }
 
 void archiver_tell_wait(struct host *h, const char *why) {

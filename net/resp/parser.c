@@ -14,6 +14,7 @@
 
 #include "core/hot.h"
 #include "core/mem.h"
+#include "core/text.h"
 
 #define KEEP_ARGS 64         /* spans kept between commands */
 #define KEEP_TEXT (4u << 10) /* inline text kept between commands */
@@ -168,34 +169,17 @@ static enum resp_result array_args(struct resp_parser *p, struct bytes in) {
     return RESP_COMMAND;
 }
 
-static int hex(uint8_t c) {
-    if (c >= '0' && c <= '9') return c - '0';
-    c |= 0x20;
-    return c >= 'a' && c <= 'f' ? c - 'a' + 10 : -1;
-}
-
-static uint8_t unescape(uint8_t c) {
-    switch (c) {
-    case 'n': return '\n';
-    case 'r': return '\r';
-    case 't': return '\t';
-    case 'b': return '\b';
-    case 'a': return '\a';
-    default: return c;
-    }
-}
-
 /* Reads a quoted argument; s is behind its opening quote. Returns the place behind the closing quote, or NULL if there is none, or if no
  * space follows. */
 static const uint8_t *quoted(struct buf *text, const uint8_t *s, const uint8_t *end, uint8_t quote) {
     for (; s < end; s++) {
         if (*s == quote) return s + 1 == end || isspace(s[1]) ? s + 1 : NULL;
         uint8_t c = *s;
-        if (quote == '"' && c == '\\' && end - s > 3 && s[1] == 'x' && hex(s[2]) >= 0 && hex(s[3]) >= 0) {
-            c = (uint8_t)(hex(s[2]) * 16 + hex(s[3]));
+        if (quote == '"' && c == '\\' && end - s > 3 && s[1] == 'x' && text_hex_digit(s[2]) >= 0 && text_hex_digit(s[3]) >= 0) {
+            c = (uint8_t)(text_hex_digit(s[2]) * 16 + text_hex_digit(s[3]));
             s += 3;
         } else if (quote == '"' && c == '\\' && end - s > 1) {
-            c = unescape(*++s);
+            c = text_unescape(*++s);
         } else if (quote == '\'' && c == '\\' && end - s > 1 && s[1] == '\'') {
             c = *++s;
         }

@@ -24,6 +24,7 @@
  * moving the rest each time would make a long pipeline slow.
  */
 #define _GNU_SOURCE /* accept4 */
+#include "core/minmax.h"
 #include "net/server/server.h"
 
 #include <assert.h>
@@ -327,16 +328,14 @@ static void resume_later(struct connection *c) {
     c->thread->resumed = c;
 }
 
-static size_t least(size_t a, size_t b) { return a < b ? a : b; }
-
 static bool is_limited(const struct connection *c) { return c->bytes_max != SIZE_MAX; }
 static size_t unsent(const struct connection *c) { return c->out.len - c->sent; }
 static size_t unhandled(const struct connection *c) { return c->query.len - c->handled; }
-static size_t out_bytes_max(const struct connection *c) { return least(c->bytes_max, c->out_max); }
-static size_t query_bytes_max(const struct connection *c) { return least(c->bytes_max, c->thread->server->options.query_bytes_max); }
+static size_t out_bytes_max(const struct connection *c) { return min_u64(c->bytes_max, c->out_max); }
+static size_t query_bytes_max(const struct connection *c) { return min_u64(c->bytes_max, c->thread->server->options.query_bytes_max); }
 
 /* Further requests are run while at most so many bytes of replies wait for the client. */
-static size_t ahead_bytes_max(const struct connection *c) { return least(out_bytes_max(c), SERVER_TURN_BYTES + c->asked); }
+static size_t ahead_bytes_max(const struct connection *c) { return min_u64(out_bytes_max(c), SERVER_TURN_BYTES + c->asked); }
 
 static bool is_full(const struct connection *c) {
     return unsent(c) > out_bytes_max(c) || (c->held && unhandled(c) >= query_bytes_max(c));
@@ -368,7 +367,7 @@ static INLINED void handle(struct connection *c, struct buf *query) {
     size_t handled = query == &c->query ? c->handled : 0;
     struct bytes left = bytes_of(query->data + handled, query->len - handled);
     if (!c->out.cap && t->pooled && !is_limited(c)) c->out = t->pool[--t->pooled];
-    c->turn_end = c->sent + least(ahead_bytes_max(c), unsent(c) + SERVER_TURN_BYTES);
+    c->turn_end = c->sent + min_u64(ahead_bytes_max(c), unsent(c) + SERVER_TURN_BYTES);
     if (!s->ops.data(c->session, c, &left, &c->out)) c->closing = true;
     make_dirty(c);
     c->held = connection_turn_over(c);
@@ -408,13 +407,13 @@ static bool read_ahead(struct connection *c, struct buf *query) {
 
 static INLINED void receive(struct connection *c) {
     struct buf *query = c->query.len || c->held ? &c->query : &c->thread->query;
-    size_t room = c->bytes_max - least(c->bytes_max, unhandled(c));
+    size_t room = c->bytes_max - min_u64(c->bytes_max, unhandled(c));
     if (!room) { /* it is full, which transmit notes */
         make_dirty(c);
         return;
     }
-    buf_reserve(query, least(room, query == &c->query ? READ_BYTES / 4 : READ_BYTES));
-    ssize_t n = c->kind->read(&c->link, query->data + query->len, least(room, query->cap - query->len));
+    buf_reserve(query, min_u64(room, query == &c->query ? READ_BYTES / 4 : READ_BYTES));
+    ssize_t n = c->kind->read(&c->link, query->data + query->len, min_u64(room, query->cap - query->len));
     if (n < 0) {
         if (errno != EAGAIN && errno != EINTR) c->doomed = true;
         make_dirty(c); /* wants_write may have changed */

@@ -15,13 +15,6 @@ struct identity {
 static const struct identity AS_CLIENT = {OPTION_TLS_CLIENT_CERT_FILE, OPTION_TLS_CLIENT_KEY_FILE, OPTION_TLS_CLIENT_KEY_FILE_PASS},
                              AS_SERVER = {OPTION_TLS_CERT_FILE, OPTION_TLS_KEY_FILE, OPTION_TLS_KEY_FILE_PASS};
 
-static bool has(const struct config *config, int option) {
-    char *text = config_c_string(config, option);
-    bool has_text = *text;
-    mem_free(text);
-    return has_text;
-}
-
 /* An empty option is no error. */
 static bool load(SSL_CTX *context, const struct config *config, int option, int (*use)(SSL_CTX *, const char *), struct buf *error) {
     char *path = config_c_string(config, option);
@@ -32,9 +25,10 @@ static bool load(SSL_CTX *context, const struct config *config, int option, int 
 }
 
 static bool load_authorities(SSL_CTX *context, const struct config *config, struct buf *error) {
-    if (has(config, OPTION_TLS_CLIENT_CA_CERT_FILE))
+    if (config_has_text(config, OPTION_TLS_CLIENT_CA_CERT_FILE))
         return load(context, config, OPTION_TLS_CLIENT_CA_CERT_FILE, SSL_CTX_load_verify_file, error);
-    if (!has(config, OPTION_TLS_CA_CERT_FILE) && !has(config, OPTION_TLS_CA_CERT_DIR)) SSL_CTX_set_default_verify_paths(context);
+    if (!config_has_text(config, OPTION_TLS_CA_CERT_FILE) && !config_has_text(config, OPTION_TLS_CA_CERT_DIR))
+        SSL_CTX_set_default_verify_paths(context);
     return load(context, config, OPTION_TLS_CA_CERT_FILE, SSL_CTX_load_verify_file, error) &&
            load(context, config, OPTION_TLS_CA_CERT_DIR, SSL_CTX_load_verify_dir, error);
 }
@@ -53,8 +47,8 @@ static bool load_key(SSL_CTX *context, const struct config *config, struct ident
 
 /* A renewed key may come with a new passphrase in its file. */
 static bool load_identity(SSL_CTX *context, struct config *config, struct buf *error) {
-    struct identity own = has(config, AS_CLIENT.certificate) && has(config, AS_CLIENT.key) ? AS_CLIENT : AS_SERVER;
-    if (!has(config, own.certificate) || !has(config, own.key)) return true;
+    struct identity own = config_has_text(config, AS_CLIENT.certificate) && config_has_text(config, AS_CLIENT.key) ? AS_CLIENT : AS_SERVER;
+    if (!config_has_text(config, own.certificate) || !config_has_text(config, own.key)) return true;
     if (!load(context, config, own.certificate, SSL_CTX_use_certificate_chain_file, error)) return false;
     struct buf ignored = {0};
     bool good = load_key(context, config, own, &ignored);
@@ -102,7 +96,7 @@ const char *tls_client_error(const SSL *tls, const char *otherwise) {
 }
 
 bool tls_client_check(struct config *config, struct buf *error) {
-    if (has(config, AS_CLIENT.certificate) != has(config, AS_CLIENT.key))
+    if (config_has_text(config, AS_CLIENT.certificate) != config_has_text(config, AS_CLIENT.key))
         log_line(LOG_WARNING, "tls-client-cert-file and tls-client-key-file have no effect unless both are set");
     SSL *tls = new_connection(config, error);
     if (!tls) return false;

@@ -6,6 +6,7 @@
 #include <stdio.h>
 
 #include "core/mem.h"
+#include "core/text.h"
 
 const char *store_result_text(enum store_result result) {
     static const char *const texts[] = {
@@ -18,25 +19,10 @@ const char *store_result_text(enum store_result result) {
 
 /* -------------------------------------------------------------------- keys */
 
-/* The length of the UTF-8 character at `at`. 0 if the bytes are invalid (overlong, a surrogate, beyond Unicode) or a
- * control character. */
-static size_t character(const uint8_t *at, size_t left) {
-    if (at[0] < 0x80) return at[0] >= 0x20 && at[0] != 0x7f;
-    size_t len = at[0] >= 0xf0 ? 4 : at[0] >= 0xe0 ? 3 : 2;
-    if (at[0] < 0xc2 || at[0] > 0xf4 || left < len) return 0;
-    uint32_t c = at[0] & (0x7fu >> len);
-    for (size_t i = 1; i < len; i++) {
-        if ((at[i] & 0xc0) != 0x80) return 0;
-        c = c << 6 | (at[i] & 0x3fu);
-    }
-    bool overlong = (len == 3 && c < 0x800) || (len == 4 && c < 0x10000);
-    return overlong || (c >= 0xd800 && c < 0xe000) || c > 0x10ffff || c < 0xa0 ? 0 : len;
-}
-
 static bool name_valid(const uint8_t *name, size_t len) {
     if (len == 0 || len > STORE_NAME_BYTES_MAX || name[0] == '.') return false;
     for (size_t at = 0, step; at < len; at += step)
-        if ((step = character(name + at, len - at)) == 0) return false;
+        if ((step = text_printable_bytes(bytes_of(name + at, len - at))) == 0) return false;
     return true;
 }
 

@@ -1,4 +1,5 @@
 /* Scripts: EVAL, EVALSHA, and SCRIPT. holding.h says how a script is atomic, vm.h what it can do. */
+#include "core/text.h"
 #include "gossip/services/written.h"
 #include "net/commands/admin/script.h"
 
@@ -486,20 +487,6 @@ void call_script(struct call *call, const struct script_run *run) {
 
 /* ---------------------------------------------------------------- compiling */
 
-/* Splits the text at a character. Returns the first part, and leaves the rest in *text. */
-static struct bytes take_until(struct bytes *text, char end) {
-    const uint8_t *found = text->len ? memchr(text->data, end, text->len) : NULL;
-    struct bytes part = found ? bytes_of(text->data, (size_t)(found - text->data)) : *text;
-    *text = found ? bytes_of(found + 1, text->len - part.len - 1) : (struct bytes){0};
-    return part;
-}
-
-static struct bytes next_word(struct bytes *line) {
-    struct bytes word = {0};
-    while (!word.len && line->len) word = take_until(line, ' ');
-    return word;
-}
-
 static void complain(struct buf *error, const char *what, struct bytes word) {
     buf_put_str(error, what);
     buf_put(error, word.data, word.len > 128 ? 128 : word.len);
@@ -508,7 +495,7 @@ static void complain(struct buf *error, const char *what, struct bytes word) {
 /* Reads "flags=no-writes,allow-oom". */
 static bool read_flags(struct bytes list, unsigned *flags, struct buf *error) {
     while (list.len) {
-        struct bytes name = take_until(&list, ',');
+        struct bytes name = text_take_until(&list, ',');
         unsigned flag = script_flag_of(name);
         if (!flag) complain(error, "Unexpected flag in script shebang: ", name);
         if (!flag) return false;
@@ -521,13 +508,13 @@ static bool read_flags(struct bytes list, unsigned *flags, struct buf *error) {
 static bool read_shebang(struct bytes body, struct compiled *c, struct bytes *code, struct buf *error) {
     *code = body;
     if (body.len < 2 || memcmp(body.data, "#!", 2) != 0) return true;
-    struct bytes line = take_until(code, '\n');
+    struct bytes line = text_take_until(code, '\n');
     if (line.len == body.len) return complain(error, "Invalid script shebang", (struct bytes){0}), false;
     *code = bytes_of(body.data + line.len, body.len - line.len);
-    struct bytes word = next_word(&line);
+    struct bytes word = bytes_take_word(&line);
     c->declares = true;
     if (!bytes_equal(word, bytes_str("#!lua"))) return complain(error, "Unexpected engine in script shebang: ", word), false;
-    while ((word = next_word(&line)).len) {
+    while ((word = bytes_take_word(&line)).len) {
         if (word.len < 6 || memcmp(word.data, "flags=", 6) != 0) return complain(error, "Unknown lua shebang option: ", word), false;
         if (!read_flags(bytes_of(word.data + 6, word.len - 6), &c->flags, error)) return false;
     }

@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "core/hot.h"
+#include "core/order.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/copied.h"
@@ -14,11 +15,6 @@ _Thread_local struct copied_key copied_key;
 _Thread_local struct copied_exec copied_exec;
 
 /* ------------------------------------------------------------------ locking */
-
-static int by_index(const void *a, const void *b) {
-    uint32_t x = *(const uint32_t *)a, y = *(const uint32_t *)b;
-    return (x > y) - (x < y);
-}
 
 static bool is_first(const struct call *call, struct bytes key) {
     return key.data && key.data == call->first_ref.name.data && key.len == call->first_ref.name.len;
@@ -80,7 +76,7 @@ static void reserve(struct command_locks *locks, size_t count) {
 /* qsort takes longer to start than an insertion sort takes for a few. */
 static void sort(struct command_locks *locks) {
     uint32_t *at = locks->index;
-    if (locks->count > sizeof locks->few / sizeof *locks->few) qsort(at, locks->count, sizeof *at, by_index);
+    if (locks->count > sizeof locks->few / sizeof *locks->few) qsort(at, locks->count, sizeof *at, order_u32);
     for (size_t i = 1, k; i < locks->count; i++) {
         uint32_t index = at[i];
         for (k = i; k && at[k - 1] > index; k--) at[k] = at[k - 1];

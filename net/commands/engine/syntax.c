@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <ctype.h>
 
+#include "core/text.h"
 #include "net/reply.h"
 
 
@@ -74,18 +75,16 @@ static void put_argument(struct buf *out, struct argument *a) {
 
 /* ------------------------------------------------------------------ reading */
 
-static struct bytes drop(struct bytes text, size_t len) { return bytes_of(text.data + len, text.len - len); }
-
 /* Skips spaces, and returns the next character, or 0 at the end. */
 static char next(struct bytes *rest) {
-    while (rest->len && *rest->data == ' ') *rest = drop(*rest, 1);
+    while (rest->len && *rest->data == ' ') *rest = text_from(*rest, 1);
     return rest->len ? (char)*rest->data : 0;
 }
 
 static bool take(struct bytes *rest, const char *text) {
     size_t len = strlen(text);
     bool there = rest->len >= len && memcmp(rest->data, text, len) == 0;
-    if (there) *rest = drop(*rest, len);
+    if (there) *rest = text_from(*rest, len);
     return there;
 }
 
@@ -122,11 +121,11 @@ static struct argument join_parts(struct parts *p, const char *type) {
 /* If the text begins with `x [x ...]`, returns the length of x, otherwise 0. */
 static size_t repeated(struct bytes text) {
     size_t len = until(text, "[]()|");
-    struct bytes again = drop(text, len);
+    struct bytes again = text_from(text, len);
     if (len < 2 || !take(&again, "[")) return 0;
     len--; /* the space */
     if (again.len < len || memcmp(again.data, text.data, len) != 0) return 0;
-    again = drop(again, len);
+    again = text_from(again, len);
     return take(&again, " ...]") ? len : 0;
 }
 
@@ -135,7 +134,7 @@ static struct argument read_sequence(struct bytes *rest, bool capitals);
 static struct argument read_word(struct bytes *rest) {
     struct bytes word = bytes_of(rest->data, until(*rest, " []()|"));
     assert(word.len > 0);
-    *rest = drop(*rest, word.len);
+    *rest = text_from(*rest, word.len);
     if (word.len == 1 && !isalnum(*word.data)) return (struct argument){.name = word, .token = word, .type = "pure-token"}; /* = ~ * */
     if (!isupper(*word.data)) return (struct argument){.name = word, .type = type_of(word), .multiple = take(rest, " ...")};
     char follows = next(rest);
@@ -153,14 +152,14 @@ static struct argument read_argument(struct bytes *rest) {
         a = read_sequence(&once, true);
         a.multiple = true;
         a.repeats_token = a.token.len > 0;
-        *rest = drop(*rest, 2 * len + strlen(" [ ...]"));
+        *rest = text_from(*rest, 2 * len + strlen(" [ ...]"));
     } else if (*rest->data == '[' || *rest->data == '(') {
         bool optional = *rest->data == '[';
-        *rest = drop(*rest, 1);
+        *rest = text_from(*rest, 1);
         a = read_choice(rest);
         a.optional = a.optional || optional;
         assert(next(rest) == (optional ? ']' : ')'));
-        *rest = drop(*rest, 1);
+        *rest = text_from(*rest, 1);
         a.multiple = a.multiple || take(rest, " ...");
     } else {
         a = read_word(rest);

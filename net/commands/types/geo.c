@@ -2,6 +2,7 @@
  *
  * The places of a key are the members of a sorted set. Their scores are geohashes (geohash.h), so ZREM removes a place, and concurrent
  * writes merge as those of ZADD do. */
+#include "core/minmax.h"
 #include "net/commands/types/geohash.h"
 
 #include <math.h>
@@ -383,8 +384,6 @@ static struct found_place *pivot_of(struct found_place *a, size_t count, enum or
     return median(low, middle, high, order);
 }
 
-static ptrdiff_t least(ptrdiff_t x, ptrdiff_t y) { return x < y ? x : y; }
-
 /* Moves the places that come before the pivot to the front, and those that come after it to the end. */
 static void partition(struct found_place *a, size_t count, enum order order, size_t *before, size_t *after) {
     struct found_place *end = a + count, *equal_low = a + 1, *low = a + 1, *high = end - 1, *equal_high = end - 1;
@@ -396,7 +395,7 @@ static void partition(struct found_place *a, size_t count, enum order order, siz
             if (sign == 0) swap(high, equal_high--);
         if (low > high) break;
     }
-    ptrdiff_t front = least(equal_low - a, low - equal_low), back = least(equal_high - high, end - equal_high - 1);
+    ptrdiff_t front = min_i64(equal_low - a, low - equal_low), back = min_i64(equal_high - high, end - equal_high - 1);
     swap_many(a, low - front, front);
     swap_many(low, end - back, back);
     *before = (size_t)(low - equal_low);

@@ -10,10 +10,7 @@
 
 /* A single node that starts without `voter` and without decided keys has given them up. */
 static bool expects_voters(const struct host *h) {
-    struct buf join = {0};
-    config_string(h->config, OPTION_JOIN, &join);
-    bool has_peers = join.len || h->node->mesh || gossip_roll(h->node->gossip, NULL, 0) > 1;
-    buf_fini(&join);
+    bool has_peers = config_has_text(h->config, OPTION_JOIN) || h->node->mesh || gossip_roll(h->node->gossip, NULL, 0) > 1;
     return has_peers || host_rule(h) || config_bool(h->config, OPTION_VOTER);
 }
 
