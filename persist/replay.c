@@ -42,8 +42,7 @@ void replay_write_locked_image(const struct replay *r, uint32_t index, struct bu
     wire_u64(&w, index + 1);
     enum status status = shard_write_answer(shard, &w, &NOTHING);
     if (applied) {
-        vclock_fini(applied);
-        vclock_copy(applied, shard_applied(shard));
+        vclock_replace(applied, shard_applied(shard));
     }
     assert(status == STATUS_OK);
     (void)status;
@@ -68,8 +67,7 @@ static void note_rest(struct shard *shard, struct replay_slices *s, struct vcloc
     s->has_ghosts = s->holds ? shard_lacked_count(shard) : shard_evicted_count(shard);
     if (s->holds) spilled_rest_begin(&s->rest, shard);
     if (!applied) return;
-    vclock_fini(applied);
-    vclock_copy(applied, shard_applied(shard));
+    vclock_replace(applied, shard_applied(shard));
     bool has_spilled = s->holds || shard_lacked_count(shard) == shard_evicted_count(shard);
     if (s->has_ghosts && has_spilled && shard_limit_to_values(shard, applied)) s->has_ghosts = false;
 }

@@ -620,8 +620,7 @@ void members_write(struct gossip *g, struct buf *out) {
     places_write(g, &w, NAMES_ALL);
     groups_save(g, &w);
     levels_save(g, &w);
-    wire_finish(&w, out);
-    wire_fini(&w);
+    wire_end(&w, out);
 }
 
 /* Saves the table for the next start. A node that started without it would believe that it is alone, and forget resets that others have

@@ -100,8 +100,7 @@ struct parcel *parcel_of(struct gossip *g, struct wire_writer *message) {
     struct parcel *parcel = mem_alloc(sizeof *parcel);
     *parcel = (struct parcel){.refs = 1, .sender = g->config.self, .number = ++g->transfer.message_number, .body = message->body};
     message->body = (struct buf){0};
-    wire_finish(message, &parcel->head);
-    wire_fini(message);
+    wire_end(message, &parcel->head);
     if (parcel_len(parcel) > g->config.message_bytes_max) {
         gossip_note(g, "a message of %zu bytes is larger than peers accept", parcel_len(parcel));
         parcel_release(parcel);

@@ -270,8 +270,7 @@ void accept_vector(struct gossip *g, struct member *m, uint32_t s) {
     if (m->replication->digests.not_durable) return;
     uint64_t theirs = vclock_get(&m->replication->digests.latest[s], m->replica);
     if (theirs > vclock_get(&g->replication->shards[s].applied, m->replica)) return;
-    vclock_fini(&m->replication->digests.accepted[s]);
-    vclock_copy(&m->replication->digests.accepted[s], &m->replication->digests.latest[s]);
+    vclock_replace(&m->replication->digests.accepted[s], &m->replication->digests.latest[s]);
 }
 
 static void send_audit(struct gossip *g, struct member *m) {

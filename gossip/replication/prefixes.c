@@ -77,8 +77,7 @@ void prefix_leave_out(struct gossip *g, struct wire_writer *message, uint64_t ke
     const uint8_t *at = name->len ? memmem(message->body.data, message->body.len, name->head, sizeof name->head) : NULL;
     size_t left = at ? (size_t)(message->body.data + message->body.len - at) : 0;
     if (!at || name->len > left || patchable_sum(bytes_of(at, name->len)) != name->hash) return;
-    wire_finish(message, &whole);
-    wire_fini(message);
+    wire_end(message, &whole);
     message_begin(g, message, MESSAGE_SUFFIX);
     wire_u64(message, key_hash);
     wire_u64(message, name->hash);

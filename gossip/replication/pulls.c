@@ -37,8 +37,7 @@ void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us) {
     struct shard_view *v = &g->replication->shards[shard];
     bool awaits = !v->behind_since_us || v->awaits_deltas;
     if (!v->behind_since_us) {
-        vclock_fini(&v->had);
-        vclock_copy(&v->had, &v->applied);
+        vclock_replace(&v->had, &v->applied);
         v->had_bytes = g->stats.bytes_received;
     }
     shard_view_behind(g, shard, grace_us);

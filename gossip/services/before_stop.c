@@ -67,8 +67,7 @@ static struct gossip *enter(struct before_stop *p) {
 /* Copies the shard's vector, which unlike its view has unsent writes. Falls back to the view while a slow script holds the shard. */
 static void copy_applied(struct gossip *g, uint32_t s, struct vclock *out) {
     bool entered = shard_view_enter_merging(g, s);
-    vclock_fini(out);
-    vclock_copy(out, entered ? shard_applied(g->config.shards[s]) : &g->replication->shards[s].applied);
+    vclock_replace(out, entered ? shard_applied(g->config.shards[s]) : &g->replication->shards[s].applied);
     if (entered) shard_unlock(g->config.shards[s]);
 }
 

@@ -194,8 +194,7 @@ void gossip_copy_applied(struct gossip *g, struct vclock *applied) {
     gossip_enter(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         shard_view_look(g, s);
-        vclock_fini(&applied[s]);
-        vclock_copy(&applied[s], &g->replication->shards[s].applied);
+        vclock_replace(&applied[s], &g->replication->shards[s].applied);
     }
     pthread_mutex_unlock(&g->lock);
 }

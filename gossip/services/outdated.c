@@ -30,8 +30,7 @@ void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const st
     *o = (struct outdated){.next = g->services->outdated, .shard = shard, .key_hash = key_hash, .since_us = g->now.mono_us};
     wire_init(&w, g->config.replicas);
     far_copy(&w, r, begun, r->at);
-    wire_finish(&w, &o->key);
-    wire_fini(&w);
+    wire_end(&w, &o->key);
     g->services->outdated = o;
 }
 
@@ -44,8 +43,7 @@ static void write_for_log(struct gossip *g, const struct outdated *o, struct buf
     wire_u64(&w, o->key_hash);
     shard_write_held(g->config.shards[o->shard], &w, o->key_hash);
     wire_u64(&w, 0);
-    wire_finish(&w, message);
-    wire_fini(&w);
+    wire_end(&w, message);
 }
 
 /* True if the refill should be retried. */

@@ -26,8 +26,7 @@ uint64_t shard_mem_bytes(const struct shard *shard) {
 
 void shard_set_elsewhere(struct shard *shard, const struct vclock *held) {
     shard_assert_held(shard);
-    vclock_fini(&cache_of(shard)->elsewhere);
-    vclock_copy(&cache_of(shard)->elsewhere, held);
+    vclock_replace(&cache_of(shard)->elsewhere, held);
 }
 
 void shard_add_elsewhere(struct shard *shard, const struct vclock *held) {

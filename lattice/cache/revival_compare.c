@@ -227,8 +227,7 @@ void question_answer(struct shard *shard, struct copy_source of, struct bytes qu
         wire_u64(&c.plan, of.field_hash);
         copy_write_value(&c.plan, &one);
         wire_u64(&c.plan, 0);
-        wire_finish(&c.plan, plan);
-        wire_fini(&c.plan);
+        wire_end(&c.plan, plan);
         buf_put_bytes(copy, text);
     }
     if (is_open) wire_close(&c.copy);

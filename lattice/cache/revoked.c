@@ -411,8 +411,7 @@ void revoked_stable(struct shard *shard, const struct vclock *stable) {
     struct revoked *r = &cache_of(shard)->revoked;
     if (!r->waiting || !vclock_covers(stable, &r->round_at)) return;
     r->round++;
-    vclock_fini(&r->round_at);
-    vclock_copy(&r->round_at, &shard->context.applied);
+    vclock_replace(&r->round_at, &shard->context.applied);
 }
 
 uint64_t revoked_keys(const struct shard *shard) {

@@ -136,8 +136,7 @@ static bool put(struct shard *shard, const struct key *key, uint64_t key_hash, u
     uint64_t place;
     wire_init(&w, shard->config.replicas);
     shard_write_key(shard, &w, key_hash);
-    wire_finish(&w, &message);
-    wire_fini(&w);
+    wire_end(&w, &message);
     bool is_put = port->put(port->self, &(struct spill_record){shard->index, key_hash, sum, buf_bytes(&message)}, &place);
     buf_fini(&message);
     if (is_put) spill_enter(shard, (struct spilled_key){key_hash, place}, database_of(key_name(key)));

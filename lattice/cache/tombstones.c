@@ -138,8 +138,7 @@ static void begin_key(struct shard *shard, const struct listing *l) {
 
 static void end_message(struct wire_writer *w, struct buf *texts) {
     struct buf message = {0};
-    wire_finish(w, &message);
-    wire_fini(w);
+    wire_end(w, &message);
     *w = (struct wire_writer){0};
     pack_text(texts, buf_bytes(&message));
     buf_fini(&message);
@@ -208,8 +207,7 @@ static void end_key(struct tombstone_cursor *c) {
 void tombstones_begin(struct tombstone_writer *w, const struct shard *shard) {
     end_key(&w->cursor);
     w->bytes = 0;
-    vclock_fini(&w->began);
-    vclock_copy(&w->began, &shard->context.applied);
+    vclock_replace(&w->began, &shard->context.applied);
 }
 
 /* These slices are longer than the copy's slices, and have the same order. So each copied element is listed. */

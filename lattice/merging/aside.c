@@ -91,8 +91,7 @@ static void show_own(struct shard *shown, struct shard *shard, const struct pars
     struct wire_reader r;
     wire_init(&w, replicas);
     shard_write_key(shard, &w, told->units->key_hash);
-    wire_finish(&w, &message);
-    wire_fini(&w);
+    wire_end(&w, &message);
     if (wire_open(&r, buf_bytes(&message), replicas) == STATUS_OK) {
         if (read_wholes(shard, &r, &own, false)) {
             note_removed(&shown->context, &own, told, seen);

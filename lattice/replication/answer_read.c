@@ -182,8 +182,7 @@ static void refill_gathered(struct shard *gathered, struct key *key, struct shar
     struct parsed p = {0};
     wire_init(&w, to->config.replicas);
     shard_write_key(gathered, &w, key_hash(gathered, key)); /* names in lists and streams have no address that stays */
-    wire_finish(&w, &message);
-    wire_fini(&w);
+    wire_end(&w, &message);
     if (wire_open(&r, buf_bytes(&message), to->config.replicas) == STATUS_OK) {
         if (read_wholes(to, &r, &p, false)) refill(to, &p);
         wire_close(&r);

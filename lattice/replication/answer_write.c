@@ -395,8 +395,7 @@ static void write_rest(const struct shard *shard, const struct rest *r, struct b
     wire_bytes(&w, bytes_of(r->mask.bits, r->mask.bits ? mask_bytes(&r->refinement) : 0));
     wire_bytes(&w, buf_bytes(&r->name));
     if (r->large_bytes) wire_u64(&w, r->large_bytes);
-    wire_finish(&w, out);
-    wire_fini(&w);
+    wire_end(&w, out);
 }
 
 static bool read_rest_mask(struct wire_reader *w, struct rest *r) {
@@ -500,8 +499,7 @@ static void rest_move(struct rest *r, const struct answer_writer *a) {
     if (a->full) return;
     r->pass++;
     r->at = (struct element_name){0};
-    vclock_fini(&r->since);
-    vclock_copy(&r->since, &r->until);
+    vclock_replace(&r->since, &r->until);
 }
 
 #define PIECE_BYTES_MOST ((size_t)1 << 29) /* with one more value, a piece must still fit into a message and into a log record */
@@ -555,8 +553,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
     size_t marked = r->marks ? r->marks->list.len : 0;
     if (begins) {
         mark(&marker, (struct unit_mark){.what = MARKS_HEAD});
-        vclock_fini(&r->until);
-        vclock_copy(&r->until, &shard->context.applied);
+        vclock_replace(&r->until, &shard->context.applied);
         if (!span.is_cut) write_head(shard, w, r, records, count);
     }
     size_t units = w->body.len;

@@ -152,8 +152,7 @@ static void forget_oldest(struct shard *shard, struct forgetting *f) {
     floors_forget(shard, f->among, f->is_late ? &r->late_waiting_at : &r->dead_waiting_at);
     forget_stuck(shard, f);
     forget_listed(shard, &r->late_waiting, f);
-    vclock_fini(&r->late_waiting_at);
-    vclock_copy(&r->late_waiting_at, &r->dead_waiting_at);
+    vclock_replace(&r->late_waiting_at, &r->dead_waiting_at);
 }
 
 /* True if a reader of the feed still needs a delta of these resets. A delta can only have resets that are remembered. If
@@ -186,8 +185,7 @@ static void forget_dead(struct shard *shard, const struct vclock *among, bool ex
     forget_listed(shard, &r->dead_waiting, &f);
     r->dead_waiting = r->dead_recent;
     r->dead_recent = f.awaiting;
-    vclock_fini(&r->dead_waiting_at);
-    vclock_copy(&r->dead_waiting_at, &shard->context.applied);
+    vclock_replace(&r->dead_waiting_at, &shard->context.applied);
 }
 
 const struct vclock *shard_resets_await(const struct shard *shard) {

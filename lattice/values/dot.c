@@ -177,8 +177,7 @@ void vclock_drop_retired(struct vclock *v, const struct replicas *replicas) {
 
 void vclock_join(struct vclock *into, const struct vclock *from) {
     if (!into->count) {
-        vclock_fini(into);
-        vclock_copy(into, from);
+        vclock_replace(into, from);
         return;
     }
     VCLOCK_EACH(e, from) vclock_raise(into, e->replica, e->counter);
@@ -211,6 +210,11 @@ void vclock_copy(struct vclock *to, const struct vclock *from) {
     *to = (struct vclock){.count = from->count, .heirs = from->heirs};
     size_t room = (from->count + ENTRIES_AT_ONCE - 1) / ENTRIES_AT_ONCE * ENTRIES_AT_ONCE;
     if (from->count) to->at = memcpy(mem_alloc(room * sizeof *from->at), from->at, from->count * sizeof *from->at);
+}
+
+void vclock_replace(struct vclock *to, const struct vclock *from) {
+    vclock_fini(to);
+    vclock_copy(to, from);
 }
 
 void vclock_fini(struct vclock *v) {

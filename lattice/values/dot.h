@@ -82,6 +82,7 @@ void vclock_join(struct vclock *into, const struct vclock *from);
 void vclock_meet(struct vclock *into, const struct vclock *other);  /* takes the lower counter of each replica */
 bool vclock_covers(const struct vclock *a, const struct vclock *b); /* true if a >= b for all replicas */
 void vclock_copy(struct vclock *to, const struct vclock *from);     /* to is overwritten, not freed */
+void vclock_replace(struct vclock *to, const struct vclock *from);  /* to is freed first */
 void vclock_fini(struct vclock *v);
 
 struct context {

@@ -316,8 +316,7 @@ void past_write(const struct replicas *replicas, struct buf *out) {
     wire_u64(&w, p->timelines.count);
     for (uint32_t i = 0; i < p->timelines.count; i++) write_timeline(replicas, &w, &p->timelines.at[i]);
     unlock(p);
-    wire_finish(&w, out);
-    wire_fini(&w);
+    wire_end(&w, out);
 }
 
 static uint64_t read_most(struct wire_reader *r, uint64_t most) {

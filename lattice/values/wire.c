@@ -157,6 +157,11 @@ void wire_finish(struct wire_writer *w, struct buf *out) {
     buf_put_bytes(out, buf_bytes(&w->body));
 }
 
+void wire_end(struct wire_writer *w, struct buf *out) {
+    wire_finish(w, out);
+    wire_fini(w);
+}
+
 size_t wire_part_begin(struct wire_writer *w) {
     w->part_ids = 0;
     return w->body.len;

@@ -41,6 +41,7 @@ void wire_vclock(struct wire_writer *writer, const struct vclock *v);
 void wire_context(struct wire_writer *writer, const struct context *context);
 /* Appends the dictionary and the body to `out`. */
 void wire_finish(struct wire_writer *writer, struct buf *out);
+void wire_end(struct wire_writer *writer, struct buf *out); /* wire_finish, then wire_fini */
 
 /* Bytes of one message that can be copied into others. Its dots name replicas by their positions in the dictionary. So it
  * fits into a message whose dictionary has the same replicas there, or is still shorter. Initialise it with {0}. */

@@ -156,8 +156,7 @@ static bool drop_own(struct loading *l) {
     bool fits = drop_oldest(l, OWN_EARLIER) || drop_oldest(l, OWN);
     for (uint32_t s = 0; s < l->node->shard_count; s++) {
         shard_lock(l->node->shards[s]);
-        vclock_fini(&l->earlier[s]);
-        vclock_copy(&l->earlier[s], shard_applied(l->node->shards[s]));
+        vclock_replace(&l->earlier[s], shard_applied(l->node->shards[s]));
         shard_unlock(l->node->shards[s]);
     }
     return fits;

@@ -75,8 +75,7 @@ static void note_sent(struct event_stream *s, uint32_t shard) {
     VCLOCK_EACH(entry, applied)
     if (entry->counter > vclock_get(&s->sent[shard], entry->replica))
         event_cursor_raise(&s->changes, source_of(node, shard, entry->replica), entry->counter);
-    vclock_fini(&s->sent[shard]);
-    vclock_copy(&s->sent[shard], applied);
+    vclock_replace(&s->sent[shard], applied);
     pthread_mutex_unlock(&s->lock);
 }
 

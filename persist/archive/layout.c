@@ -153,8 +153,7 @@ void segment_head_write(const struct segment_head *h, const struct replicas *rep
     }
     wire_bytes(&w, h->members);
     if (h->series) wire_u64(&w, h->series);
-    wire_finish(&w, out);
-    wire_fini(&w);
+    wire_end(&w, out);
 }
 
 enum status segment_head_read(struct bytes bytes, struct replicas *replicas, struct segment_head *out) {
@@ -222,8 +221,7 @@ void manifest_write(const struct manifest *m, const struct replicas *replicas, s
         wire_u64(&w, m->marks[i].number);
     }
     wire_bytes(&w, m->members);
-    wire_finish(&w, out);
-    wire_fini(&w);
+    wire_end(&w, out);
 }
 
 static void read_part(struct wire_reader *r, uint32_t shard_count, struct manifest_part *part) {
@@ -277,8 +275,7 @@ void manifest_write_floors(const struct manifest *m, const struct replicas *repl
         write_id(&w, m->floors[i].writer);
         wire_u64(&w, m->floors[i].number);
     }
-    wire_finish(&w, out);
-    wire_fini(&w);
+    wire_end(&w, out);
 }
 
 void manifest_read_floors(struct bytes head, struct replicas *replicas, struct manifest *m) {
