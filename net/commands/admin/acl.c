@@ -216,10 +216,7 @@ static void acl_cat(struct call *call) {
 static void acl_genpass(struct call *call) {
     int64_t bits = 256;
     if (!has_few_arguments(call)) return;
-    if (call->argc == 3 && !bytes_to_i64(call->argv[2], &bits)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (call->argc == 3 && !call_integer(call, call->argv[2], &bits)) return;
     if (bits <= 0 || bits > PASSWORD_BITS_MAX) {
         resp_error(call->out, "ERR ACL GENPASS argument must be the number of bits for the output password, a positive number up to 4096");
         return;

@@ -70,10 +70,7 @@ static void cmd_wait(struct call *call) {
     int64_t wanted, deadline_us, now_us = node_now(call->node).mono_us;
     struct gossip *gossip = call->node->gossip;
     const struct asking *asked = wait_state(s, &ACKS); /* NULL: this is the first call */
-    if (!bytes_to_i64(call->argv[1], &wanted)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (!call_integer(call, call->argv[1], &wanted)) return;
     if (!call_deadline(call, call->argv[2], now_us, &deadline_us)) return;
     bool by_region = call->argc == 5 && bytes_is(call->argv[3], "region");
     bool near = by_region && bytes_is(call->argv[4], "local"), each = by_region && bytes_is(call->argv[4], "each");
@@ -264,10 +261,8 @@ static void anneal_hotkeys(struct call *call) {
         reply_arity(call, call->command->name);
         return;
     }
-    if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &most) || most < 1)) {
-        resp_error(call->out, "ERR the number of keys is out of range, must be positive");
+    if (call->argc == 3 && !call_at_least(call, call->argv[2], 1, "ERR the number of keys is out of range, must be positive", &most))
         return;
-    }
     struct hot_key *keys = hotkeys_top(call->session->host, login_user(call->session), (size_t)most, &count);
     resp_array(call->out, count);
     for (size_t i = 0; i < count; i++) {

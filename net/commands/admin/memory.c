@@ -12,7 +12,7 @@
 static bool read_samples(struct call *call, int64_t *samples) {
     for (size_t i = 3; i < call->argc; i++) {
         bool named = bytes_is(call->argv[i], "samples") && i + 1 < call->argc;
-        if (named && !bytes_to_i64(call->argv[++i], samples)) return call_fail(call, ERROR_NOT_INTEGER);
+        if (named && !call_integer(call, call->argv[++i], samples)) return false;
         if (named && *samples >= 0) continue;
         return call_fail(call, ERROR_SYNTAX);
     }

@@ -428,6 +428,13 @@ static inline bool call_fail(struct call *call, const char *error) {
 }
 #define ERROR_SYNTAX "ERR syntax error"
 #define ERROR_NOT_INTEGER "ERR value is not an integer or out of range"
+/* These read an integer. False: an error was appended. */
+static inline bool call_integer(struct call *call, struct bytes text, int64_t *out) {
+    return bytes_to_i64(text, out) || call_fail(call, ERROR_NOT_INTEGER);
+}
+static inline bool call_at_least(struct call *call, struct bytes text, int64_t least, const char *error, int64_t *out) {
+    return (bytes_to_i64(text, out) && *out >= least) || call_fail(call, error);
+}
 void reply_syntax(struct call *call);
 void reply_not_integer(struct call *call);
 

@@ -179,10 +179,7 @@ static void cmd_sdiffstore(struct call *call) { sets(call, DIFF, true); }
 /* numkeys key ... [LIMIT limit] */
 static void cmd_sintercard(struct call *call) {
     int64_t keys, limit = 0;
-    if (!bytes_to_i64(call->argv[1], &keys) || keys < 1) {
-        resp_error(call->out, "ERR numkeys should be greater than 0");
-        return;
-    }
+    if (!call_at_least(call, call->argv[1], 1, "ERR numkeys should be greater than 0", &keys)) return;
     if ((uint64_t)keys > call->argc - 2) {
         resp_error(call->out, "ERR Number of keys can't be greater than number of args");
         return;
@@ -192,10 +189,7 @@ static void cmd_sintercard(struct call *call) {
             reply_syntax(call);
             return;
         }
-        if (!bytes_to_i64(call->argv[i + 1], &limit) || limit < 0) {
-            resp_error(call->out, "ERR LIMIT can't be negative");
-            return;
-        }
+        if (!call_at_least(call, call->argv[i + 1], 0, "ERR LIMIT can't be negative", &limit)) return;
     }
     struct algebra_call a = {.call = call, .op = INTER, .sets = true, .most = limit ? (size_t)limit : SIZE_MAX};
     if (find_sources(&a, 2, (size_t)keys) && calculate(&a)) {

@@ -39,7 +39,7 @@ static bool find_hash(struct call *call, struct request *r) {
 
 static bool read_time(struct call *call, struct bytes text, const struct expiry_unit *unit, struct request *r) {
     int64_t number, from_ms = unit->absolute ? 0 : call_later_ms(call);
-    if (!bytes_to_i64(text, &number)) return call_fail(call, ERROR_NOT_INTEGER);
+    if (!call_integer(call, text, &number)) return false;
     if (number < 0) return call_fail(call, "ERR invalid expire time, must be >= 0");
     if (number > (FIELD_EXPIRY_MAX - from_ms) / ms_of(unit))
         return refuse_with(call, "ERR invalid expire time in '", bytes_str(call->command->name), "' command");

@@ -196,7 +196,7 @@ static bool read_create_options(struct call *call, bool creates, struct create_o
         if (creates && bytes_is(call->argv[i], "mkstream")) {
             o->make = true;
         } else if (bytes_is(call->argv[i], "entriesread") && i + 1 < call->argc) {
-            if (!bytes_to_i64(call->argv[++i], &o->read)) return reply_not_integer(call), false;
+            if (!call_integer(call, call->argv[++i], &o->read)) return false;
             if (o->read >= GROUP_READ_UNKNOWN) continue;
             return call_fail(call, "ERR value for ENTRIESREAD must be positive or -1");
         } else {

@@ -24,7 +24,7 @@ static bool read_asked(struct call *call, struct asked *a) {
     size_t at = 3;
     *a = (struct asked){0};
     if (bytes_is(call->argv[at], "idle")) {
-        if (!bytes_to_i64(call->argv[at + 1], &a->idle_ms)) return reply_not_integer(call), false;
+        if (!call_integer(call, call->argv[at + 1], &a->idle_ms)) return false;
         if (call->argc < 8) return reply_syntax(call), false;
         at += 2;
     }
@@ -339,7 +339,7 @@ static bool read_release(struct call *call, struct release *r) {
             r->first = at + 1;
             at += r->count = (size_t)count;
         } else if (bytes_is(call->argv[at], "retrycount") && more) {
-            if (!bytes_to_i64(call->argv[++at], &r->deliveries)) return reply_not_integer(call), false;
+            if (!call_integer(call, call->argv[++at], &r->deliveries)) return false;
             if (r->deliveries < 0) return call_fail(call, "ERR Invalid RETRYCOUNT value, must be >= 0");
         } else if (bytes_is(call->argv[at], "force")) {
             r->force = true;

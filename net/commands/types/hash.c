@@ -136,10 +136,7 @@ static void cmd_hincrby(struct call *call) {
     struct place place;
     struct scratch scratch;
     int64_t by, value = 0;
-    if (!bytes_to_i64(call->argv[3], &by)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (!call_integer(call, call->argv[3], &by)) return;
     if (!hash_at(call, &place)) return;
     struct field *field = field_of(&place, call->argv[2]);
     if (field && !bytes_to_i64(field_value(place.shard, KEY_HASH, field, &scratch), &value)) {

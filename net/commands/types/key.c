@@ -74,10 +74,7 @@ static void expire(struct call *call, bool seconds, bool absolute) {
     struct expire_rule rule = {0};
     int64_t at, from_ms = absolute ? call->now_ms : call_later_ms(call);
     if (!read_rule(call, &rule)) return;
-    if (!bytes_to_i64(call->argv[2], &at)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (!call_integer(call, call->argv[2], &at)) return;
     if ((seconds && __builtin_mul_overflow(at, 1000, &at)) || (!absolute && __builtin_add_overflow(at, from_ms, &at)) ||
         at == EXPIRY_NEVER) {
         reply_expire_time(call);
@@ -140,10 +137,7 @@ static void cmd_revoke(struct call *call) {
         reply_syntax(call);
         return;
     }
-    if (!bytes_to_i64(call->argv[last + 1], &lasts)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (!call_integer(call, call->argv[last + 1], &lasts)) return;
     if (lasts <= 0 || lasts > SECONDS_MOST * 1000 / unit_ms) {
         reply_expire_time(call);
         return;

@@ -25,10 +25,6 @@ static struct bytes text_at(const struct place *place, uint64_t rank, struct scr
     return text_of(place, order_at(key_order(place->key, KEY_LIST), rank), scratch);
 }
 
-static bool read_integer(struct call *call, size_t arg, int64_t *out) {
-    return bytes_to_i64(call->argv[arg], out) || call_fail(call, ERROR_NOT_INTEGER);
-}
-
 /* Reads LEFT or RIGHT. */
 static bool read_end(struct call *call, size_t arg, bool *right) {
     *right = bytes_is(call->argv[arg], "right");
@@ -105,7 +101,7 @@ static void cmd_lindex(struct call *call) {
         resp_null(call->out);
         return;
     }
-    if (!read_integer(call, 2, &index)) return;
+    if (!call_integer(call, call->argv[2], &index)) return;
     if (rank_of_index(index, length_of(&place), &rank)) resp_bulk(call->out, text_at(&place, rank, &scratch));
     else resp_null(call->out);
 }
@@ -115,7 +111,9 @@ struct ranks {
 };
 
 /* Reads the first and the last index of a range. */
-static bool read_range(struct call *call, int64_t index[2]) { return read_integer(call, 2, &index[0]) && read_integer(call, 3, &index[1]); }
+static bool read_range(struct call *call, int64_t index[2]) {
+    return call_integer(call, call->argv[2], &index[0]) && call_integer(call, call->argv[3], &index[1]);
+}
 
 static struct ranks ranks_of(const int64_t index[2], uint64_t length) {
     int64_t count = (int64_t)length, from = index[0] < 0 ? index[0] + count : index[0], last = index[1] < 0 ? index[1] + count : index[1];
@@ -157,7 +155,7 @@ static bool read_limit(struct call *call, size_t arg, const char *error, uint64_
 
 static bool read_rank(struct call *call, size_t arg, struct search *s) {
     int64_t rank;
-    if (!read_integer(call, arg, &rank)) return false;
+    if (!call_integer(call, call->argv[arg], &rank)) return false;
     if (!rank) {
         resp_error(call->out, "ERR RANK can't be zero: use 1 to start from the first match, 2 from the second ... or use negative to start from the "
                               "end of the list");
@@ -221,7 +219,7 @@ static void cmd_lset(struct call *call) {
         resp_error(call->out, "ERR no such key");
         return;
     }
-    if (!read_integer(call, 2, &index)) return;
+    if (!call_integer(call, call->argv[2], &index)) return;
     if (!rank_of_index(index, length_of(&place), &rank)) {
         resp_error(call->out, "ERR index out of range");
         return;
@@ -256,7 +254,7 @@ static void cmd_lrem(struct call *call) {
     struct place place;
     int64_t count;
     struct buf found = {0};
-    if (!read_integer(call, 2, &count) || !list_at(call, 1, &place)) return;
+    if (!call_integer(call, call->argv[2], &count) || !list_at(call, 1, &place)) return;
     struct search s = {.matches = !count ? UINT64_MAX : count < 0 ? 0 - (uint64_t)count : (uint64_t)count, .most = UINT64_MAX, .back = count < 0};
     search(&place, call->argv[3], &s, &found);
     const uint64_t *rank = (const uint64_t *)(const void *)found.data;
@@ -287,10 +285,7 @@ static void pop(struct call *call, bool right) {
         reply_arity(call, call->command->name);
         return;
     }
-    if (counted && (!bytes_to_i64(call->argv[2], &want) || want < 0)) {
-        resp_error(call->out, "ERR value is out of range, must be positive");
-        return;
-    }
+    if (counted && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &want)) return;
     if (!list_at(call, 1, &place)) return;
     if (!place.key) {
         if (counted) resp_null_array(call->out);

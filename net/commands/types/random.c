@@ -202,10 +202,7 @@ static void cmd_spop(struct call *call) {
         reply_syntax(call);
         return;
     }
-    if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &count) || count < 0)) {
-        resp_error(call->out, "ERR value is out of range, must be positive");
-        return;
-    }
+    if (call->argc == 3 && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &count)) return;
     if (!pick_from(call, KEY_SET, &pick)) return;
     pick.pops = true;
     struct buf name = {0};

@@ -19,10 +19,7 @@ static bool clamp(int64_t *first, int64_t *last, size_t len) {
 
 static void cmd_getrange(struct call *call) {
     int64_t first, last;
-    if (!bytes_to_i64(call->argv[2], &first) || !bytes_to_i64(call->argv[3], &last)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (!call_integer(call, call->argv[2], &first) || !call_integer(call, call->argv[3], &last)) return;
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;
     struct scratch scratch;
@@ -34,10 +31,7 @@ static void cmd_getrange(struct call *call) {
 static void cmd_setrange(struct call *call) {
     int64_t at;
     struct bytes part = call->argv[3];
-    if (!bytes_to_i64(call->argv[2], &at)) {
-        reply_not_integer(call);
-        return;
-    }
+    if (!call_integer(call, call->argv[2], &at)) return;
     if (at < 0) {
         resp_error(call->out, "ERR offset is out of range");
         return;
@@ -74,7 +68,7 @@ static bool read_options(struct call *call, struct lcs_options *o) {
         else if (bytes_is(call->argv[i], "withmatchlen"))
             o->with_len = true;
         else if (bytes_is(call->argv[i], "minmatchlen") && i + 1 < call->argc) {
-            if (!bytes_to_i64(call->argv[++i], &o->least)) return call_fail(call, ERROR_NOT_INTEGER);
+            if (!call_integer(call, call->argv[++i], &o->least)) return false;
             if (o->least < 0) o->least = 0;
         } else {
             return call_fail(call, ERROR_SYNTAX);

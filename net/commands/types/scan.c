@@ -42,7 +42,7 @@ bool call_scan_options(struct call *call, size_t at, enum key_type type, struct 
             o->match = call->argv[at + 1];
             o->has_match = true;
         } else if (valued && bytes_is(call->argv[at], "count")) {
-            if (!bytes_to_i64(call->argv[at + 1], &count)) return call_fail(call, ERROR_NOT_INTEGER);
+            if (!call_integer(call, call->argv[at + 1], &count)) return false;
             if (count < 1) return call_fail(call, ERROR_SYNTAX);
             o->count = (uint64_t)count < COUNT_MAX ? (size_t)count : COUNT_MAX;
         } else if (valued && type == KEY_NONE && bytes_is(call->argv[at], "type")) {

@@ -386,8 +386,7 @@ bool read_border(struct call *call, struct bytes text, uint64_t number, bool (*s
 }
 
 bool read_count(struct call *call, struct bytes text, int64_t *count) {
-    bool good = bytes_to_i64(text, count);
-    if (!good) reply_not_integer(call);
+    bool good = call_integer(call, text, count);
     if (*count < 0) *count = 0;
     return good;
 }
@@ -594,7 +593,7 @@ static bool read_set_options(struct call *call, struct set_options *o) {
     for (size_t i = 3; !error && i < call->argc; i += 2) {
         bool more = i + 1 < call->argc;
         if (more && bytes_is(call->argv[i], "entriesadded")) {
-            if (!bytes_to_i64(call->argv[i + 1], &o->added)) return reply_not_integer(call), false;
+            if (!call_integer(call, call->argv[i + 1], &o->added)) return false;
             if (o->added < 0) error = "ERR entries_added must be positive";
         } else if (more && bytes_is(call->argv[i], "maxdeletedid")) {
             if (!read_id(call, call->argv[i + 1], 0, ID_STRICT, &o->removed, NULL)) return false;
@@ -673,8 +672,7 @@ static bool read_full(struct call *call, bool *full, int64_t *count) {
         return false;
     }
     if (!counts) return true;
-    bool number = bytes_to_i64(call->argv[5], count);
-    if (!number) reply_not_integer(call);
+    bool number = call_integer(call, call->argv[5], count);
     if (*count < 0) *count = 10;
     return number;
 }

@@ -72,7 +72,7 @@ const struct expiry_unit *string_expiry_unit(struct bytes word) {
 
 bool string_expiry_read(struct call *call, const struct expiry_unit *unit, struct bytes time, int64_t *at_ms) {
     int64_t value;
-    if (!bytes_to_i64(time, &value)) return call_fail(call, ERROR_NOT_INTEGER);
+    if (!call_integer(call, time, &value)) return false;
     bool ok = value > 0 && !(unit->seconds && __builtin_mul_overflow(value, 1000, &value)) &&
               !(!unit->absolute && __builtin_add_overflow(value, call_later_ms(call), &value)) && value < EXPIRY_NEVER;
     if (!ok) {

@@ -245,8 +245,7 @@ static bool read_name_border(struct bytes text, bool upper, struct border *out) 
 static bool read_range(struct call *call, enum range_by by, struct bytes from, struct bytes to, struct range *out) {
     *out = (struct range){.by = by};
     if (by == BY_RANK) {
-        bool good = bytes_to_i64(from, &out->first) && bytes_to_i64(to, &out->last);
-        return good || call_fail(call, ERROR_NOT_INTEGER);
+        return call_integer(call, from, &out->first) && call_integer(call, to, &out->last);
     }
     bool (*read)(struct bytes, bool, struct border *) = by == BY_SCORE ? read_score_border : read_name_border;
     bool good = read(from, false, &out->from) && read(to, true, &out->to);
@@ -335,8 +334,7 @@ struct zrange {
 };
 
 static bool read_limit(struct call *call, size_t at, struct zrange *z) {
-    bool good = bytes_to_i64(call->argv[at + 1], &z->offset) && bytes_to_i64(call->argv[at + 2], &z->limit);
-    return good || call_fail(call, ERROR_NOT_INTEGER);
+    return call_integer(call, call->argv[at + 1], &z->offset) && call_integer(call, call->argv[at + 2], &z->limit);
 }
 
 static bool read_zrange(struct call *call, size_t at, struct zrange *z) {
@@ -481,10 +479,7 @@ static void pop(struct call *call, bool highest) {
         reply_syntax(call);
         return;
     }
-    if (call->argc == 3 && (!bytes_to_i64(call->argv[2], &want) || want < 0)) {
-        resp_error(call->out, "ERR value is out of range, must be positive");
-        return;
-    }
+    if (call->argc == 3 && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &want)) return;
     if (!zset_at(call, 1, &place)) return;
     struct ranks r = end_of(&place, highest, (uint64_t)want);
     if (place.key) call_pops(call, 1, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
