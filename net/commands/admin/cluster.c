@@ -167,10 +167,7 @@ static bool read_token(struct bytes text, struct gossip_token *out) {
 static void anneal_await(struct call *call) {
     struct gossip_token token;
     int64_t deadline_us, now_us = node_now(call->node).mono_us;
-    if (!read_token(call->argv[2], &token)) {
-        resp_error(call->out, "ERR invalid token: it must be a reply to ANNEAL TOKEN");
-        return;
-    }
+    if (call_fail_if(call, !read_token(call->argv[2], &token), "ERR invalid token: it must be a reply to ANNEAL TOKEN")) return;
     if (!call_deadline(call, call->argv[3], now_us, &deadline_us)) return;
     call->session->has_awaited = true;
     bool reached = gossip_reaches(call->node->gossip, &token, deadline_us);
@@ -344,10 +341,7 @@ static void anneal_leave(struct call *call) {
 static void anneal_forget(struct call *call) {
     char text[20] = {0}, *end = text;
     bool is_final = call->argc > 3;
-    if (call->argc > 4 || (is_final && !bytes_is(call->argv[3], "final"))) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 4 || (is_final && !bytes_is(call->argv[3], "final")), ERROR_SYNTAX)) return;
     if (call->argv[2].len && call->argv[2].len <= 16) memcpy(text, call->argv[2].data, call->argv[2].len);
     uint64_t node = strtoull(text, &end, 16);
     enum status status = *text && !*end ? node_forget(call->node, node) : STATUS_ERR_NOT_FOUND;

@@ -132,10 +132,7 @@ static void cmd_hello(struct call *call) {
         resp_error(call->out, "ERR Protocol version is not an integer or out of range");
         return;
     }
-    if (version != 2 && version != 3) {
-        resp_error(call->out, "NOPROTO unsupported protocol version");
-        return;
-    }
+    if (call_fail_if(call, version != 2 && version != 3, "NOPROTO unsupported protocol version")) return;
     for (size_t i = 2; i < call->argc; i++) {
         size_t left = call->argc - i - 1;
         if (bytes_is(call->argv[i], "auth") && left >= 2) {
@@ -150,10 +147,7 @@ static void cmd_hello(struct call *call) {
             return;
         }
     }
-    if (!is_name(name)) {
-        resp_error(call->out, "ERR Client names cannot contain spaces, newlines or special characters.");
-        return;
-    }
+    if (call_fail_if(call, !is_name(name), "ERR Client names cannot contain spaces, newlines or special characters.")) return;
     if (login && !authenticate(call, login[0], login[1])) return; /* last, so that a HELLO that fails changes nothing */
     if (!s->authenticated) {
         resp_error(call->out, "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH "
@@ -361,10 +355,7 @@ static void client_getname(struct call *call) {
 }
 
 static void client_setname(struct call *call) {
-    if (!is_name(call->argv[2])) {
-        resp_error(call->out, "ERR Client names cannot contain spaces, newlines or special characters.");
-        return;
-    }
+    if (call_fail_if(call, !is_name(call->argv[2]), "ERR Client names cannot contain spaces, newlines or special characters.")) return;
     set_name(call->session, call->argv[2]);
     resp_status(call->out, "OK");
 }
@@ -389,20 +380,14 @@ static void client_setinfo(struct call *call) {
     char text[200];
     snprintf(text, sizeof text, is_known ? "ERR %.*s cannot contain spaces, newlines or special characters." : "ERR Unrecognized option '%.*s'",
              (int)(call->argv[2].len > 64 ? 64 : call->argv[2].len), (const char *)call->argv[2].data);
-    if (!is_known || !is_name(call->argv[3])) {
-        resp_error(call->out, text);
-        return;
-    }
+    if (call_fail_if(call, !is_known || !is_name(call->argv[3]), text)) return;
     set_shown(s, is_version ? &s->lib_version : &s->lib_name, call->argv[3]);
     resp_status(call->out, "OK");
 }
 
 static void set_switch(struct call *call, atomic_bool *field) {
     bool on = bytes_is(call->argv[2], "on");
-    if (!on && !bytes_is(call->argv[2], "off")) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, !on && !bytes_is(call->argv[2], "off"), ERROR_SYNTAX)) return;
     atomic_store(field, on);
     resp_status(call->out, "OK");
 }

@@ -132,10 +132,7 @@ static void command_list(struct call *call) {
     bool filtered = call->argc == 5 && bytes_is(call->argv[2], "filterby");
     bool by_pattern = filtered && bytes_is(call->argv[3], "pattern"), by_module = filtered && bytes_is(call->argv[3], "module");
     bool by_category = filtered && bytes_is(call->argv[3], "aclcat");
-    if (call->argc != 2 && !by_pattern && !by_module && !by_category) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc != 2 && !by_pattern && !by_module && !by_category, ERROR_SYNTAX)) return;
     size_t found = 0;
     struct buf names = {0};
     for (size_t i = 0; i < command_count() && !by_module; i++) { /* there are no modules */

@@ -9,10 +9,7 @@
 #include "net/options.h"
 
 static void cmd_monitor(struct call *call) {
-    if (call->in_transaction) {
-        resp_error(call->out, "ERR MONITOR isn't allowed for DENY BLOCKING client");
-        return;
-    }
+    if (call_fail_if(call, call->in_transaction, "ERR MONITOR isn't allowed for DENY BLOCKING client")) return;
     monitors_add(call->session);
     resp_status(call->out, "OK");
 }

@@ -48,10 +48,7 @@ static void cmd_save(struct call *call) {
 static void cmd_bgsave(struct call *call) {
     bool schedule = call->argc == 2 && bytes_is(call->argv[1], "schedule");
     struct keeper *keeper;
-    if (call->argc > 2 || (call->argc == 2 && !schedule)) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 2 || (call->argc == 2 && !schedule), ERROR_SYNTAX)) return;
     if (!(keeper = keeper_of(call))) return;
     also_archive(call);
     if (keeper_save(keeper, false))

@@ -638,10 +638,7 @@ static void run_attached(struct call *call, const struct script *script) {
 static void cmd_evalsha(struct call *call) {
     static const char unknown[] = "NOSCRIPT No matching script. Please use EVAL.";
     if (call_collects(call)) return;
-    if (call->argv[1].len != SHA_BYTES) {
-        resp_error(call->out, unknown);
-        return;
-    }
+    if (call_fail_if(call, call->argv[1].len != SHA_BYTES, unknown)) return;
     if (!call_script_keys(call)) return;
     if (session_remote(call->session)) {
         const struct script *script = attached_find(&session_remote(call->session)->attached, call->argv[1]);

@@ -95,10 +95,7 @@ static enum status set_options(struct host *h, const struct config_pair *pairs, 
 static void config_set_command(struct call *call) {
     struct host *h = call->session->host;
     size_t count = (call->argc - 2) / 2, failed = 0;
-    if (call->argc % 2) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc % 2, ERROR_SYNTAX)) return;
     struct config_pair *pairs = mem_alloc(count * sizeof *pairs);
     struct buf why = {0};
     for (size_t i = 0; i < count; i++) pairs[i] = (struct config_pair){call->argv[2 + 2 * i], call->argv[3 + 2 * i]};
@@ -202,10 +199,7 @@ static void cmd_shutdown(struct call *call) {
     bool save, nosave, now, force;
     if (!read_shutdown(call, &save, &nosave, &now, &force)) return;
     if (save && !atomic_load(&h->loading) && !call_save(call, true)) return; /* while loading, nothing needs to be saved */
-    if (!h->ports.shutdown) {
-        resp_error(call->out, "ERR Errors trying to SHUTDOWN. Check logs.");
-        return;
-    }
+    if (call_fail_if(call, !h->ports.shutdown, "ERR Errors trying to SHUTDOWN. Check logs.")) return;
     atomic_store(&h->no_last_save, nosave);
     if (now) turn_off(h, OPTION_SHUTDOWN_TIMEOUT, "0");
     if (force) turn_off(h, OPTION_STOP_WRITES_ON_BGSAVE_ERROR, "no");
@@ -234,10 +228,7 @@ static void debug_sleep(struct call *call) {
     if (!may_debug(call)) return;
     if (call->argv[2].len < sizeof text) memcpy(text, call->argv[2].data, call->argv[2].len);
     double seconds = strtod(text, &end);
-    if (!*text || *end || !(seconds >= 0 && seconds <= SLEEP_S_MAX)) {
-        resp_error(call->out, "ERR value is not a valid float");
-        return;
-    }
+    if (call_fail_if(call, !*text || *end || !(seconds >= 0 && seconds <= SLEEP_S_MAX), "ERR value is not a valid float")) return;
     int64_t deadline_us = s->wait.begun ? s->wait.deadline_us : now_us + (int64_t)(seconds * 1e6);
     if (now_us >= deadline_us)
         resp_status(call->out, "OK");
@@ -248,10 +239,7 @@ static void debug_sleep(struct call *call) {
 static void debug_gossip(struct call *call) {
     bool pause = bytes_is(call->argv[2], "pause");
     if (!may_debug(call)) return;
-    if (!pause && !bytes_is(call->argv[2], "resume")) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, !pause && !bytes_is(call->argv[2], "resume"), ERROR_SYNTAX)) return;
     node_pause(call->node, pause);
     resp_status(call->out, "OK");
 }
@@ -261,10 +249,7 @@ static void debug_object(struct call *call) {
     struct scratch scratch;
     char text[200];
     if (!may_debug(call)) return;
-    if (!place.key) {
-        resp_error(call->out, "ERR no such key");
-        return;
-    }
+    if (call_fail_if(call, !place.key, "ERR no such key")) return;
     snprintf(text, sizeof text, "Value at:%p refcount:1 type:%s shard:%u serializedlength:%llu", (void *)place.key, type_table[place.type].name,
              node_shard_of(call->node, call_stored(call, call->argv[2])),
              (unsigned long long)(place.type == KEY_STRING ? key_string(place.shard, place.key, &scratch).len

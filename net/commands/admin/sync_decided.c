@@ -79,10 +79,7 @@ void sync_decided_page(struct call *call) {
     struct spool *keys = call->session->routing->export;
     struct unpacker u = {call->argv[call->argc - 1], false};
     uint64_t page = unpack_number(&u);
-    if (u.bad || page >= spool_chunks(keys)) {
-        resp_error(call->out, "TRYAGAIN the connection to the leader was lost during the export");
-        return;
-    }
+    if (call_fail_if(call, u.bad || page >= spool_chunks(keys), "TRYAGAIN the connection to the leader was lost during the export")) return;
     buf_put_byte(call->out, '+');
     put_pages(call, call->out->len - 1, keys, page, page + 1);
     if (page + 1 == spool_chunks(keys)) keep_export(call->session, NULL);

@@ -14,29 +14,20 @@
 #include "net/routing/locating/locate.h"
 
 static void cmd_multi(struct call *call) {
-    if (transaction_is_open(call->session->transaction)) {
-        resp_error(call->out, "ERR MULTI calls can not be nested");
-        return;
-    }
+    if (call_fail_if(call, transaction_is_open(call->session->transaction), "ERR MULTI calls can not be nested")) return;
     transaction_open(call->session);
     resp_status(call->out, "OK");
 }
 
 static void cmd_discard(struct call *call) {
-    if (!transaction_is_open(call->session->transaction)) {
-        resp_error(call->out, "ERR DISCARD without MULTI");
-        return;
-    }
+    if (call_fail_if(call, !transaction_is_open(call->session->transaction), "ERR DISCARD without MULTI")) return;
     transaction_discard(call->session);
     resp_status(call->out, "OK");
 }
 
 static void cmd_watch(struct call *call) {
     struct session *s = call->session;
-    if (transaction_is_open(s->transaction)) {
-        resp_error(call->out, "ERR WATCH inside MULTI is not allowed");
-        return;
-    }
+    if (call_fail_if(call, transaction_is_open(s->transaction), "ERR WATCH inside MULTI is not allowed")) return;
     for (size_t i = 1; i < call->argc; i++) {
         struct place place = call_locate(call, call->argv[i]);
         if (transaction_watch(s, place.shard, place.ref, call->now_ms)) continue;
@@ -282,10 +273,7 @@ static OUTLINED void prefetch_names(const struct call *exec, const struct transa
 }
 
 static void cmd_exec(struct call *call) {
-    if (!transaction_is_open(call->session->transaction)) {
-        resp_error(call->out, "ERR EXEC without MULTI");
-        return;
-    }
+    if (call_fail_if(call, !transaction_is_open(call->session->transaction), "ERR EXEC without MULTI")) return;
     const struct queued *first = call->session->transaction->first;
     if (first && first->argc > 1 && sign_is_sampled(call, SIGN_EXEC, first->argv[1])) sign_exec(call);
     if (unlikely(call->node->memory.ghosts)) prefetch_names(call, call->session->transaction);

@@ -426,6 +426,8 @@ static inline bool call_fail(struct call *call, const char *error) {
     resp_error(call->out, error);
     return false;
 }
+/* Replies with the error if the call is wrong, and returns whether it is. */
+static inline bool call_fail_if(struct call *call, bool is_wrong, const char *error) { return is_wrong && !call_fail(call, error); }
 #define ERROR_SYNTAX "ERR syntax error"
 #define ERROR_NOT_INTEGER "ERR value is not an integer or out of range"
 /* These read an integer. False: an error was appended. */

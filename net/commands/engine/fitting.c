@@ -86,10 +86,7 @@ void fitting_give(const struct call *call, size_t work) {
 
 static void put_refusal(struct call *call) {
     struct session *s = call->session;
-    if (call->in_script) {
-        resp_error(call->out, "ERR the reply would exceed script-memory-max");
-        return;
-    }
+    if (call_fail_if(call, call->in_script, "ERR the reply would exceed script-memory-max")) return;
     bool is_exec = call->command->flags & COMMAND_EXECUTES;
     atomic_fetch_add(&front_of(call)->replies_refused, 1);
     s->closing |= is_exec || s->unsettled.writes; /* an error alone would suggest that nothing was done */

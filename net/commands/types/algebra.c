@@ -180,15 +180,9 @@ static void cmd_sdiffstore(struct call *call) { sets(call, DIFF, true); }
 static void cmd_sintercard(struct call *call) {
     int64_t keys, limit = 0;
     if (!call_at_least(call, call->argv[1], 1, "ERR numkeys should be greater than 0", &keys)) return;
-    if ((uint64_t)keys > call->argc - 2) {
-        resp_error(call->out, "ERR Number of keys can't be greater than number of args");
-        return;
-    }
+    if (call_fail_if(call, (uint64_t)keys > call->argc - 2, "ERR Number of keys can't be greater than number of args")) return;
     for (size_t i = 2 + (size_t)keys; i < call->argc; i += 2) {
-        if (!bytes_is(call->argv[i], "limit") || i + 1 == call->argc) {
-            reply_syntax(call);
-            return;
-        }
+        if (call_fail_if(call, !bytes_is(call->argv[i], "limit") || i + 1 == call->argc, ERROR_SYNTAX)) return;
         if (!call_at_least(call, call->argv[i + 1], 0, "ERR LIMIT can't be negative", &limit)) return;
     }
     struct algebra_call a = {.call = call, .op = INTER, .sets = true, .most = limit ? (size_t)limit : SIZE_MAX};

@@ -61,10 +61,7 @@ static void cmd_setbit(struct call *call) {
     uint64_t offset;
     int64_t bit;
     if (!read_offset(call, call->argv[2], 0, &offset)) return;
-    if (!bytes_to_i64(call->argv[3], &bit) || bit < 0 || bit > 1) {
-        resp_error(call->out, "ERR bit is not an integer or out of range");
-        return;
-    }
+    if (call_fail_if(call, !bytes_to_i64(call->argv[3], &bit) || bit < 0 || bit > 1, "ERR bit is not an integer or out of range")) return;
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;
     struct scratch scratch;
@@ -143,10 +140,7 @@ static void cmd_bitcount(struct call *call) {
         resp_integer(call->out, 0);
         return;
     }
-    if (call->argc == 3 || call->argc > 5) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc == 3 || call->argc > 5, ERROR_SYNTAX)) return;
     if (!read_border(call, 2, &range.first) || !read_border(call, 3, &range.last)) return;
     bool reversed = range.first < 0 && range.last < 0 && range.first > range.last;
     if (!reversed && !read_unit(call, 4, &range)) return;
@@ -179,20 +173,14 @@ static void cmd_bitpos(struct call *call) {
     struct range range = {0, -1, false};
     int64_t bit;
     if (!read_border(call, 2, &bit)) return;
-    if (bit != 0 && bit != 1) {
-        resp_error(call->out, "ERR The bit argument must be 1 or 0.");
-        return;
-    }
+    if (call_fail_if(call, bit != 0 && bit != 1, "ERR The bit argument must be 1 or 0.")) return;
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;
     if (!place.key) { /* Redis does not look at the other arguments then */
         resp_integer(call->out, bit ? -1 : 0);
         return;
     }
-    if (call->argc > 6) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 6, ERROR_SYNTAX)) return;
     if (!read_border(call, 3, &range.first) || !read_unit(call, 5, &range) || !read_border(call, 4, &range.last)) return;
     struct scratch scratch;
     struct bytes text = place_text(&place, &scratch);
@@ -289,18 +277,9 @@ static void cmd_bitop(struct call *call) {
     static const char *const too_few[LOGICS] = {[DIFF] = TWO_SOURCES("DIFF"), [DIFF1] = TWO_SOURCES("DIFF1"), [ANDOR] = TWO_SOURCES("ANDOR")};
     enum logic op = AND;
     while (op < LOGICS && !bytes_is(call->argv[1], names[op])) op++;
-    if (op == LOGICS) {
-        reply_syntax(call);
-        return;
-    }
-    if (op == NOT && call->argc != 4) {
-        resp_error(call->out, "ERR BITOP NOT must be called with a single source key.");
-        return;
-    }
-    if (too_few[op] && call->argc < 5) {
-        resp_error(call->out, too_few[op]);
-        return;
-    }
+    if (call_fail_if(call, op == LOGICS, ERROR_SYNTAX)) return;
+    if (call_fail_if(call, op == NOT && call->argc != 4, "ERR BITOP NOT must be called with a single source key.")) return;
+    if (call_fail_if(call, too_few[op] && call->argc < 5, too_few[op])) return;
     struct buf text = {0};
     if (op == ONE ? join_single_bits(call, &text) : op >= DIFF ? join_with_others(call, op, &text) : join_sources(call, op, 3, &text)) {
         struct place place = call_place(call, call->argv[2]);

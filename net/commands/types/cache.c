@@ -156,10 +156,7 @@ static void reply_leased(struct call *call, const struct cached *c, bool wins) {
 static void cmd_getlease(struct call *call) {
     int64_t lasts_ms, early_ms = 0;
     struct cached c;
-    if (call->argc != 3 && (call->argc != 5 || !bytes_is(call->argv[3], "early"))) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc != 3 && (call->argc != 5 || !bytes_is(call->argv[3], "early")), ERROR_SYNTAX)) return;
     if (!read_span(call, call->argv[2], &lasts_ms) || (call->argc == 5 && !read_span(call, call->argv[4], &early_ms))) return;
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;

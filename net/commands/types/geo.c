@@ -122,10 +122,7 @@ static void cmd_geohash(struct call *call) {
 static void cmd_geodist(struct call *call) {
     struct place set;
     double unit_m = 1;
-    if (call->argc > 5) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 5, ERROR_SYNTAX)) return;
     if ((call->argc == 5 && !read_unit(call, call->argv[4], &unit_m)) || !zset_at(call, 1, &set)) return;
     const struct field *a = zset_member(&set, call->argv[2]), *b = zset_member(&set, call->argv[3]);
     if (a && b)

@@ -87,10 +87,7 @@ static void cmd_xpending(struct call *call) {
     struct stream s;
     struct group g;
     bool whole = call->argc == 3;
-    if (!whole && (call->argc < 6 || call->argc > 9)) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, !whole && (call->argc < 6 || call->argc > 9), ERROR_SYNTAX)) return;
     if ((!whole && !read_asked(call, &asked)) || !open_both(call, &s, &g)) return;
     if (whole) sum_up_pending(call->out, &s, g.hash);
     else list_pending(call, &s, g.hash, &asked);

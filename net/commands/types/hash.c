@@ -143,10 +143,7 @@ static void cmd_hincrby(struct call *call) {
         resp_error(call->out, "ERR hash value is not an integer");
         return;
     }
-    if (__builtin_add_overflow(value, by, &value)) {
-        resp_error(call->out, "ERR increment or decrement would overflow");
-        return;
-    }
+    if (call_fail_if(call, __builtin_add_overflow(value, by, &value), "ERR increment or decrement would overflow")) return;
     shard_increase_field(place.shard, place.ref, call->argv[2], fixed_from_i64(by), call->now_ms);
     resp_integer(call->out, value);
 }
@@ -163,10 +160,7 @@ static void cmd_hincrbyfloat(struct call *call) {
     if (!hash_at(call, &place)) return;
     struct field *field = field_of(&place, call->argv[2]);
     if (field) old = call_decimal(field_value(place.shard, KEY_HASH, field, &scratch), &value);
-    if (old == STATUS_ERR_INVALID) {
-        resp_error(call->out, "ERR hash value is not a float");
-        return;
-    }
+    if (call_fail_if(call, old == STATUS_ERR_INVALID, "ERR hash value is not a float")) return;
     if (old != STATUS_OK || given != STATUS_OK || __builtin_add_overflow(value, by, &value)) {
         resp_error(call->out, "ERR increment would produce NaN or Infinity");
         return;

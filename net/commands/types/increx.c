@@ -139,10 +139,7 @@ static void cmd_increx(struct call *call) {
     if (!read_increment(call, &n)) return;
     struct place place = call_place(call, call->argv[1]);
     if (!read_counter(call, &place, n.decimal, &value)) return;
-    if (__builtin_add_overflow(value, n.by, &sum)) {
-        resp_error(call->out, "ERR increment would produce NaN or Infinity");
-        return;
-    }
+    if (call_fail_if(call, __builtin_add_overflow(value, n.by, &sum), "ERR increment would produce NaN or Infinity")) return;
     bool within = sum >= n.lower && sum <= n.upper;
     if (!within && !n.saturate) {
         reply_pair(call->out, n.decimal, value, 0);

@@ -133,10 +133,7 @@ static void cmd_revoke(struct call *call) {
     size_t last = call->argc - 2;
     uint64_t pending_bytes = 0;
     int64_t lasts, unit_ms = bytes_is(call->argv[last], "ex") ? 1000 : 1, revoked = 0;
-    if (unit_ms == 1 && !bytes_is(call->argv[last], "px")) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, unit_ms == 1 && !bytes_is(call->argv[last], "px"), ERROR_SYNTAX)) return;
     if (!call_integer(call, call->argv[last + 1], &lasts)) return;
     if (lasts <= 0 || lasts > SECONDS_MOST * 1000 / unit_ms) {
         reply_expire_time(call);

@@ -63,10 +63,7 @@ static void cmd_linsert(struct call *call) {
     struct place place;
     struct scratch scratch;
     bool after = bytes_is(call->argv[2], "after");
-    if (!after && !bytes_is(call->argv[2], "before")) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, !after && !bytes_is(call->argv[2], "before"), ERROR_SYNTAX)) return;
     if (!list_at(call, 1, &place)) return;
     uint64_t length = length_of(&place), rank = 0;
     if (length) {
@@ -215,15 +212,9 @@ static void cmd_lset(struct call *call) {
     int64_t index;
     uint64_t rank;
     if (!list_at(call, 1, &place)) return;
-    if (!place.key) {
-        resp_error(call->out, "ERR no such key");
-        return;
-    }
+    if (call_fail_if(call, !place.key, "ERR no such key")) return;
     if (!call_integer(call, call->argv[2], &index)) return;
-    if (!rank_of_index(index, length_of(&place), &rank)) {
-        resp_error(call->out, "ERR index out of range");
-        return;
-    }
+    if (call_fail_if(call, !rank_of_index(index, length_of(&place), &rank), "ERR index out of range")) return;
     shard_replace_item(place.shard, place.ref, rank, call->argv[3], call->now_ms);
     resp_status(call->out, "OK");
 }

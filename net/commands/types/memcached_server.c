@@ -113,10 +113,7 @@ static void put_settings(struct listing *out) {
 void memcached_login(struct call *call) {
     struct bytes value = call->argv[2];
     const uint8_t *space = memchr(value.data, ' ', value.len);
-    if (!space) {
-        resp_error(call->out, "CLIENT_ERROR bad authentication token format");
-        return;
-    }
+    if (call_fail_if(call, !space, "CLIENT_ERROR bad authentication token format")) return;
     struct attempt attempt = {.name = bytes_of(value.data, (size_t)(space - value.data)), .any_name = true, .needs_password = true};
     attempt.password = bytes_of(space + 1, value.len - attempt.name.len - 1);
     enum log_in result = call_log_in(call, &attempt);

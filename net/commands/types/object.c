@@ -75,10 +75,7 @@ static void cmd_move(struct call *call) {
     unsigned number;
     if (goes_on(call, true) || !call_database(call, call->argv[2], &number)) return;
     unsigned database = databases_stored(&call->node->databases, number);
-    if (database == call->database) {
-        resp_error(call->out, "ERR source and destination objects are the same");
-        return;
-    }
+    if (call_fail_if(call, database == call->database, "ERR source and destination objects are the same")) return;
     struct place from = call_place(call, call->argv[1]), to = call_place_in(call, database, call->argv[1]);
     bool done = from.key && !to.key && !place_refuses_write(call, &to);
     if (done && !copy_key(call, &from, &to, true)) return;

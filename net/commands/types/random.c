@@ -135,10 +135,7 @@ static void put_counted(struct pick *p, int64_t count) {
 static void cmd_srandmember(struct call *call) {
     struct pick pick;
     int64_t count = 0;
-    if (call->argc > 3) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 3, ERROR_SYNTAX)) return;
     if (call->argc == 3 && !read_count(call, &count)) return;
     if (!pick_from(call, KEY_SET, &pick)) return;
     if (call->argc == 3)
@@ -153,14 +150,8 @@ static void random_fields(struct call *call, enum key_type type, const char *wit
     int64_t count = 0;
     bool values = call->argc == 4 && bytes_is(call->argv[3], with_values);
     if (call->argc > 2 && !read_count(call, &count)) return;
-    if (call->argc > 4 || (call->argc == 4 && !values)) {
-        reply_syntax(call);
-        return;
-    }
-    if (values && (count > INT64_MAX / 2 || count < -(INT64_MAX / 2))) {
-        resp_error(call->out, "ERR value is out of range");
-        return;
-    }
+    if (call_fail_if(call, call->argc > 4 || (call->argc == 4 && !values), ERROR_SYNTAX)) return;
+    if (call_fail_if(call, values && (count > INT64_MAX / 2 || count < -(INT64_MAX / 2)), "ERR value is out of range")) return;
     if (!pick_from(call, type, &pick)) return;
     pick.values = values;
     if (call->argc > 2)
@@ -198,10 +189,7 @@ static void pop_many(struct pick *p, uint64_t want) {
 static void cmd_spop(struct call *call) {
     struct pick pick;
     int64_t count = 1;
-    if (call->argc > 3) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 3, ERROR_SYNTAX)) return;
     if (call->argc == 3 && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &count)) return;
     if (!pick_from(call, KEY_SET, &pick)) return;
     pick.pops = true;

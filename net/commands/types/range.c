@@ -32,10 +32,7 @@ static void cmd_setrange(struct call *call) {
     int64_t at;
     struct bytes part = call->argv[3];
     if (!call_integer(call, call->argv[2], &at)) return;
-    if (at < 0) {
-        resp_error(call->out, "ERR offset is out of range");
-        return;
-    }
+    if (call_fail_if(call, at < 0, "ERR offset is out of range")) return;
     struct place place = call_place(call, call->argv[1]);
     if (!call_expects(call, &place, KEY_STRING)) return;
     struct scratch scratch;

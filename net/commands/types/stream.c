@@ -327,10 +327,8 @@ static void cmd_xadd(struct call *call) {
         reply_arity(call, "xadd");
         return;
     }
-    if (!o.star && !o.number_star && !o.id.ms && !o.id.number) {
-        resp_error(call->out, "ERR The ID specified in XADD must be greater than 0-0");
+    if (call_fail_if(call, !o.star && !o.number_star && !o.id.ms && !o.id.number, "ERR The ID specified in XADD must be greater than 0-0"))
         return;
-    }
     if (!open_stream(call, call->argv[1], &s)) return;
     if (o.must_exist && !place_exists(call, &s.place, NULL)) {
         resp_null(call->out);
@@ -399,10 +397,7 @@ static void range(struct call *call, bool back) {
     if (!read_border(call, call->argv[back ? 3 : 2], 0, next_id, "ERR invalid start ID for the interval", &start)) return;
     if (!read_border(call, call->argv[back ? 2 : 3], UINT64_MAX, id_before, "ERR invalid end ID for the interval", &end)) return;
     for (size_t i = 4; i < call->argc; i += 2) {
-        if (!bytes_is(call->argv[i], "count") || i + 1 == call->argc) {
-            reply_syntax(call);
-            return;
-        }
+        if (call_fail_if(call, !bytes_is(call->argv[i], "count") || i + 1 == call->argc, ERROR_SYNTAX)) return;
         if (!read_count(call, call->argv[i + 1], &count)) return;
     }
     if (!open_stream(call, call->argv[1], &s)) return;
@@ -519,10 +514,7 @@ static void cmd_xread(struct call *call) {
     int64_t most = 0, deadline_us;
     size_t at = 1, streams;
     if (!read_limits(call, &at, &most, &deadline_us)) return;
-    if (at + 1 >= call->argc || !bytes_is(call->argv[at], "streams")) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, at + 1 >= call->argc || !bytes_is(call->argv[at], "streams"), ERROR_SYNTAX)) return;
     streams = (call->argc - ++at) / 2;
     if ((call->argc - at) % 2) {
         resp_error(call->out, "ERR Unbalanced 'xread' list of streams: for each stream key an ID or '$' must be specified.");
@@ -682,10 +674,7 @@ static void xinfo_stream(struct call *call) {
     bool full;
     int64_t count = 10;
     if (!open_stream(call, call->argv[2], &s)) return;
-    if (!s.place.key) {
-        resp_error(call->out, "ERR no such key");
-        return;
-    }
+    if (call_fail_if(call, !s.place.key, "ERR no such key")) return;
     if (!read_full(call, &full, &count)) return;
     resp_map(call->out, full ? 9 : 10);
     put_facts(call->out, &s);

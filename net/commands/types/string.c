@@ -408,10 +408,7 @@ static void cmd_incrbyfloat(struct call *call) {
     struct scratch scratch;
     __int128 value = 0, by = 0;
     enum status old = place.key ? call_decimal(place_text(&place, &scratch), &value) : STATUS_OK, given = call_decimal(call->argv[2], &by);
-    if (old == STATUS_ERR_INVALID || given == STATUS_ERR_INVALID) {
-        resp_error(call->out, "ERR value is not a valid float");
-        return;
-    }
+    if (call_fail_if(call, old == STATUS_ERR_INVALID || given == STATUS_ERR_INVALID, "ERR value is not a valid float")) return;
     if (old != STATUS_OK || given != STATUS_OK || __builtin_add_overflow(value, by, &value)) {
         resp_error(call->out, "ERR increment would produce NaN or Infinity");
         return;

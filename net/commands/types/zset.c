@@ -172,10 +172,7 @@ static void reply_rank(struct call *call, bool reverse) {
         reply_arity(call, call->command->name);
         return;
     }
-    if (scored && !bytes_is(call->argv[3], "withscore")) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, scored && !bytes_is(call->argv[3], "withscore"), ERROR_SYNTAX)) return;
     if (!zset_at(call, 1, &place)) return;
     const struct field *field = zset_member(&place, call->argv[2]);
     if (!field) {
@@ -475,10 +472,7 @@ static void put_one(struct call *call, const struct place *place, struct ranks r
 static void pop(struct call *call, bool highest) {
     struct place place;
     int64_t want = 1;
-    if (call->argc > 3) {
-        reply_syntax(call);
-        return;
-    }
+    if (call_fail_if(call, call->argc > 3, ERROR_SYNTAX)) return;
     if (call->argc == 3 && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &want)) return;
     if (!zset_at(call, 1, &place)) return;
     struct ranks r = end_of(&place, highest, (uint64_t)want);
