@@ -143,13 +143,11 @@ void member_cut_off(struct gossip *g, struct member *m) {
 }
 
 /* The member was found, has left, or is gone. Others are told, and the table is saved. */
-static void note_change(struct gossip *g, struct member *m) {
+void members_note_change(struct gossip *g, struct member *m) {
     m->changed_us = g->now.mono_us;
     g->own.members_changed = true;
     atomic_store(&g->groups.has_news, true);
 }
-
-void members_note_change(struct gossip *g, struct member *m) { note_change(g, m); }
 
 struct record {
     struct replica_id id;
@@ -200,7 +198,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     if (r->flags & FLAG_GONE) mark_gone(g, m, says_grace(r));
     m->recovered = r->flags & FLAG_RECOVERED;
     m->replaced = address_is_same(m->address, g->config.address); /* by us */
-    note_change(g, m);
+    members_note_change(g, m);
     if (!m->unidentified && !(r->flags & FLAG_ABSENT) && member_make_present(g, m)) member_dial(g, m);
     if (!m->present) members_tell(g, MEMBER_MISSED, m);
     note_status(g, m);
@@ -246,7 +244,7 @@ static void member_merge(struct gossip *g, struct member *m, const struct record
     if (r->flags & FLAG_GONE && !is_refuted) mark_gone(g, m, says_grace(r));
     if (says_left(g, r)) m->left = true;
     if (m->left) m->grace.runs = false;
-    if (counted != member_counts(m) || had_grace != m->grace.runs) note_change(g, m);
+    if (counted != member_counts(m) || had_grace != m->grace.runs) members_note_change(g, m);
     if (!member_counts(m)) members_tell(g, MEMBER_CUT_OFF, m);
 }
 
@@ -727,13 +725,13 @@ void members_greet(struct gossip *g) {
 
 void members_give_up(struct gossip *g, struct member *m) {
     mark_gone(g, m, has_grace_periods(g) && !member_has_ended(m));
-    note_change(g, m);
+    members_note_change(g, m);
     members_tell(g, MEMBER_CUT_OFF, m);
 }
 
 void members_declare_gone(struct gossip *g, struct member *m) {
     mark_gone(g, m, false);
-    note_change(g, m);
+    members_note_change(g, m);
     members_tell(g, MEMBER_CUT_OFF, m);
 }
 

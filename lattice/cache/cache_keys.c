@@ -27,7 +27,8 @@ struct stale_key {
 
 static struct stale_fills *stale_of(const struct shard *shard) { return &cache_of(shard)->stale; }
 
-int64_t shard_cache_rule_ms(struct shard *shard, struct bytes name) {
+/* The time of the rule for a stored name; 0: it is no cache key. */
+static int64_t rule_ms_of(struct shard *shard, struct bytes name) {
     const struct cache_keys *c = shard->config.cache_keys;
     const struct config *config = c ? c->config : NULL;
     if (!config || database_is_hidden(database_of(name))) return 0;
@@ -38,7 +39,7 @@ int64_t shard_cache_rule_ms(struct shard *shard, struct bytes name) {
 /* --------------------------------------------------------------------- SET NX */
 
 void shard_begin_add(struct shard *shard, struct bytes name) {
-    if (shard_cache_rule_ms(shard, name)) shard_write_at(shard, shard->clock + ((CLOCK_OF_ADD - shard->clock) & CLOCK_OF_ADD_MASK));
+    if (rule_ms_of(shard, name)) shard_write_at(shard, shard->clock + ((CLOCK_OF_ADD - shard->clock) & CLOCK_OF_ADD_MASK));
 }
 
 void shard_end_add(struct shard *shard) { shard->clock += is_add_clock(shard->clock); }
@@ -122,7 +123,7 @@ static void put_name(struct shard *shard, struct bytes prefix, struct bytes memb
     struct buf name = {0};
     buf_put_bytes(&name, prefix);
     buf_put_bytes(&name, member);
-    if (shard_cache_rule_ms(shard, buf_bytes(&name))) {
+    if (rule_ms_of(shard, buf_bytes(&name))) {
         pack_text(&stale_of(shard)->names, buf_bytes(&name));
         pack_number(&stale_of(shard)->names, (uint64_t)before_ms);
         shard->config.cache_keys->has_names = true;
@@ -188,7 +189,7 @@ static void invalidation_arrived(const struct shard *shard, const struct arrival
 void cache_keys_arrived(struct shard *shard, const struct arrival *a) {
     enum kind kind = kind_of(a->field_hash);
     if (!a->count) return;
-    int64_t rule_ms = shard_cache_rule_ms(shard, a->key.name);
+    int64_t rule_ms = rule_ms_of(shard, a->key.name);
     if (rule_ms && (is_entry_kind(kind) || kind == KIND_EXPIRY))
         judge_values(shard, a, rule_ms);
     else if (rule_ms && (kind == KIND_MEMBER || kind == KIND_SCORED))
@@ -213,7 +214,7 @@ static void note_undated(struct shard *shard, const struct moment *now) {
 /* A ghost in a delta has a clock and a name. If it is late, only its value can show a conflict. */
 void cache_keys_ghost_arrived(struct shard *shard, const struct bare_write *w) {
     struct moment now = moment_now(shard, w->key.hash);
-    int64_t rule_ms = w->key.name.data ? shard_cache_rule_ms(shard, w->key.name) : 0;
+    int64_t rule_ms = w->key.name.data ? rule_ms_of(shard, w->key.name) : 0;
     if (!is_entry_kind(w->kind) || (w->key.name.data && !rule_ms)) return;
     if (w->clock && is_late_for(w->clock, rule_ms, now.invalidated_ms))
         delete_later(shard, w->key.hash, &shard->config.cache_keys->dropped);

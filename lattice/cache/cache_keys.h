@@ -49,9 +49,6 @@ static inline bool time_raise(_Atomic int64_t *time_ms, int64_t to_ms) {
     return was_ms < to_ms;
 }
 
-/* The time of the rule for a stored name; 0: it is no cache key. */
-int64_t shard_cache_rule_ms(struct shard *shard, struct bytes name);
-
 /* Call these around the write of a SET NX. They mark its clock if the key is a cache key. */
 void shard_begin_add(struct shard *shard, struct bytes name);
 void shard_end_add(struct shard *shard);

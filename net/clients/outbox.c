@@ -55,7 +55,7 @@ void message_count(struct message *m, atomic_size_t *bytes) {
     atomic_fetch_add(bytes, m->len);
 }
 
-void message_keep(struct message *m) { atomic_fetch_add_explicit(&m->refs, 1, memory_order_relaxed); }
+static void message_keep(struct message *m) { atomic_fetch_add_explicit(&m->refs, 1, memory_order_relaxed); }
 
 void message_drop(struct message *m) {
     size_t before = atomic_fetch_sub(&m->refs, 1);

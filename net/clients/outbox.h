@@ -28,7 +28,6 @@
 struct message;
 struct message *message_new(struct bytes bytes); /* copies the bytes; the caller has one reference */
 void message_count(struct message *m, atomic_size_t *bytes); /* adds its length there until it is freed. Before it is sent */
-void message_keep(struct message *m);
 void message_drop(struct message *m);
 
 struct outbox;

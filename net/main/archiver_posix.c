@@ -158,7 +158,7 @@ static bool open_stores(struct archiver *r, struct waker waker, const struct arc
     return opened;
 }
 
-static void free_archiver(struct archiver *r) {
+void archiver_close(struct archiver *r) {
     if (r->store.submit) store_close(&r->store);
     if (r->past.submit) store_close(&r->past);
     if (r->archive) archive_free(r->archive);
@@ -184,12 +184,12 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     r->host = host;
     if (os_place(dir, &r->place, error) != STATUS_OK || !archiver_read_keys(host, cluster, &config.keys, error) || 
         !open_stores(r, waker, folders, &config.source, error)) {
-        free_archiver(r);
+        archiver_close(r);
         return NULL;
     }
     if (node->tier && !(r->watchdog = watchdog_open(node_stored_values(node), &node->room.replays, SSD_PATIENCE_US))) {
         buf_put_str(error, "cannot start a thread");
-        free_archiver(r);
+        archiver_close(r);
         return NULL;
     }
     config.store = r->store;
@@ -224,7 +224,6 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     return r;
 }
 
-void archiver_close(struct archiver *r) { free_archiver(r); }
 struct archive *archiver_archive(struct archiver *r) { return r->archive; }
 bool archiver_restores(const struct archiver *r) { return r->past.submit != NULL; }
 

@@ -307,15 +307,13 @@ static uint32_t next_shard(struct node *node, struct eviction *how, uint32_t vai
 }
 
 /* By how much the node has to shrink. Without evictions, all bookkeeping counts. */
-static uint64_t bytes_over(const struct node *node, uint64_t most) {
+uint64_t room_bytes_over(const struct node *node, uint64_t most) {
     uint64_t used = node_mem_about(node);
     most += atomic_load_explicit(&node->room.spare, memory_order_relaxed) + atomic_load_explicit(&node->room.late, memory_order_relaxed);
     most += atomic_load_explicit(&node->room.oversized.staying_bytes, memory_order_relaxed);
     if (used > most && atomic_load_explicit(&node->room.policy, memory_order_relaxed) != ROOM_NOEVICTION) most += budget_excess(node);
     return used > most ? used - most : 0;
 }
-
-uint64_t room_bytes_over(const struct node *node, uint64_t most) { return bytes_over(node, most); }
 
 /* False: too much is left for later already. */
 static bool leave_for_later(struct room *room, uint64_t most, uint64_t bytes) {
@@ -343,10 +341,10 @@ static struct search evict_until(struct node *node, uint64_t most, struct evicti
     uint32_t vain = 0, all = 0, first = (uint32_t)rng_below(rng, node->shard_count);
     uint64_t over, keys = 0;
     unsigned spares = how.spares;
-    while ((over = bytes_over(node, most)) && vain <= VAIN_MOST + node->shard_count) {
+    while ((over = room_bytes_over(node, most)) && vain <= VAIN_MOST + node->shard_count) {
         if (keys >= ROUND_KEYS && leave_for_later(&node->room, most, over)) continue;
         if (!how.replays && (oversized_evict(node) || node_reclaim(node, true))) continue;
-        if (!bytes_over(node, most)) continue; /* another thread has freed a large key meanwhile */
+        if (!room_bytes_over(node, most)) continue; /* another thread has freed a large key meanwhile */
         uint32_t shard = next_shard(node, &how, vain, &first, rng);
         how.spares = vain < SPARING_MOST ? WARM_USES : vain < VAIN_MOST || how.own_only ? HEAT_COUNT_HOT : 0; /* soon there is more choice */
         if (spares && (!how.spares || spares < how.spares)) how.spares = spares;
@@ -512,7 +510,7 @@ static bool evict_round(struct node *node, uint64_t most, uint32_t policy, int64
     if (!search.is_done && (is_hindered || node_has_slow(node))) return false;
     if (!search.is_done && company != COMPANY_UNKNOWN && company != COMPANY_HEARD) drop_expired(node, most, 0);
     if (!search.is_done && company == COMPANY_ALONE && !node->tier) delete_ghosts(node, 0, how, &rng);
-    bool made = search.is_done || !bytes_over(node, most);
+    bool made = search.is_done || !room_bytes_over(node, most);
     if (made && search.keys) oom_end(&node->room.oom);
     /* Values can go as soon as another node is known to have them. */
     if ((!made || vain >= VAIN_MOST) && company == COMPANY_HEARD) gossip_request_acks(node->gossip);
@@ -588,7 +586,7 @@ enum room_spill room_spill(struct node *node) {
     struct spill_news news = {0};
     struct rng rng;
     uint64_t most = atomic_load_explicit(&room->most, memory_order_relaxed);
-    if (!most || !bytes_over(node, most)) return ROOM_SPILL_DONE;
+    if (!most || !room_bytes_over(node, most)) return ROOM_SPILL_DONE;
     int64_t now_us = node_now(node).mono_us;
     if (now_us < atomic_load_explicit(&room->spill.again_us, memory_order_relaxed) && !has_grown(node, &room->spill.tried_bytes)) return ROOM_SPILL_SHORT;
     rng_seed(&rng, atomic_fetch_add_explicit(&room->rounds, 1, memory_order_relaxed));
@@ -606,7 +604,7 @@ enum room_spill room_spill(struct node *node) {
 
 /* Clients wait for the SSD, but peers do not. */
 static bool await_spill(struct node *node, uint64_t most, uint32_t policy) {
-    uint64_t over = bytes_over(node, most);
+    uint64_t over = room_bytes_over(node, most);
     if (policy != ROOM_NOEVICTION && over > most / SLACK_PART && (!atomic_load(&node->room.oom.began_bytes) || has_grown(node, &node->room.tried_bytes))) {
         oom_give_up(node, most, room_eviction(node), 0);
         atomic_store(&node->room.tried_bytes, node_mem_about(node));
@@ -626,7 +624,7 @@ static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
     if (node->tier && room_spill(node) == ROOM_SPILL_DONE) return true;
     if (spill_is_coming(node)) return await_spill(node, most, policy);
     if (atomic_load_explicit(&node->memory.held_keys, memory_order_relaxed)) limit_expired(node, most, policy);
-    if (!bytes_over(node, most)) return note_room(&node->room);
+    if (!room_bytes_over(node, most)) return note_room(&node->room);
     if (policy == ROOM_NOEVICTION) return false;
     int64_t now_us = node_now(node).mono_us;
     bool is_due = now_us >= atomic_load_explicit(&node->room.again_us, memory_order_relaxed) || gossip_company(node->gossip) != atomic_load(&node->room.company);
@@ -634,7 +632,7 @@ static bool fit_data(struct node *node, uint64_t most, uint32_t policy) {
     bool refuses = !is_due && policy > ROOM_VOLATILE_TTL && gossip_company(node->gossip) == COMPANY_ALONE && !room_is_coming(node);
     is_due = is_due || (refuses && node_mem_about(node) != atomic_load(&node->room.tried_bytes));
     if ((is_due || has_grown(node, &node->room.tried_bytes)) && evict_round(node, most, policy, now_us)) return true;
-    return bytes_over(node, most) <= most / SLACK_PART && (room_is_coming(node) || oom_awaits_peer(node));
+    return room_bytes_over(node, most) <= most / SLACK_PART && (room_is_coming(node) || oom_awaits_peer(node));
 }
 
 bool room_make(struct node *node) {
@@ -655,7 +653,7 @@ bool room_shrinks(const struct node *node) {
 
 void room_shrink(struct node *node) {
     uint64_t spare = atomic_load(&node->room.spare), late = atomic_load(&node->room.late), most = atomic_load(&node->room.most);
-    if (!(spare || late) || spare == SPARE_ALL || bytes_over(node, most)) return;
+    if (!(spare || late) || spare == SPARE_ALL || room_bytes_over(node, most)) return;
     uint64_t less = spare_for(node, most + budget_excess(node) + (late ? spare : 0));
     if (late) atomic_compare_exchange_strong(&node->room.late, &late, less < late ? less : late);
     else atomic_compare_exchange_strong(&node->room.spare, &spare, less < spare ? less : spare);
@@ -682,7 +680,7 @@ bool room_is_coming(const struct node *node) {
 static bool is_over_limit(const struct node *node) {
     uint64_t most = atomic_load(&node->room.most);
     bool has_many_decided = atomic_load(&node->beside_bytes) > most / 5;
-    return bytes_over(node, most) && (!has_many_decided || bytes_over(node, most + atomic_load(&node->queues.excess)));
+    return room_bytes_over(node, most) && (!has_many_decided || room_bytes_over(node, most + atomic_load(&node->queues.excess)));
 }
 
 /* A slow script may never end. A write beside it goes to a shard that the next round can evict from. */
@@ -710,7 +708,7 @@ uint64_t room_largest_shard_bytes(struct node *node) {
 bool room_is_short(const struct node *node) {
     uint64_t most = atomic_load_explicit(&node->room.most, memory_order_relaxed);
     if (atomic_load(&node->room.oversized.staying_bytes)) return atomic_load(&node->room.oversized.is_exempt);
-    return most && bytes_over(node, most) && !room_is_coming(node) && !oom_awaits_peer(node);
+    return most && room_bytes_over(node, most) && !room_is_coming(node) && !oom_awaits_peer(node);
 }
 
 bool room_warns(struct node *node) {

@@ -295,8 +295,6 @@ bool archive_owes(struct archive *a) {
     return atomic_load(&a->stream.any_owed) || atomic_load(&a->stream.sending_owed) || atomic_load(&a->wanted.own_us);
 }
 
-void archive_owe(struct archive *a, uint32_t shard) { stream_owe(a, shard); }
-
 bool archive_is_secure(struct archive *a) {
     pthread_mutex_lock(&a->lock);
     bool waits = a->members_new || a->sending_members || a->status.checkpointing;

@@ -40,7 +40,6 @@ void listing_begin(struct archive *a, struct listing *l, const struct store *sto
     forget_rows(l);
     l->count = 0;
     l->paging = true;
-    l->pages = 0;
     l->is_poll = l->takes_one_page = l->has_gap = false;
     bounds_fini(&l->bounds);
     store_cursor_fini(&l->cursor);
@@ -112,7 +111,6 @@ static bool pages_over(struct archive *a, struct listing *l) {
     while (fetch_over(a, &l->fetch)) {
         const struct store_request *r = &l->fetch.request;
         for (size_t i = 0; i < r->count; i++) listing_add(l, r->entries[i].key, r->entries[i].size);
-        l->pages++;
         if (!r->more || !go_on(a, l)) return true;
         fetch_next_page(a, &l->fetch);
     }

@@ -500,7 +500,7 @@ static void owe_rest(struct archive *a) {
         static const struct vclock nothing;
         bool owed = !vclock_covers(other_store ? &nothing : &a->reader.stored[s], applied);
         shard_give_back(shard);
-        if (owed) stream_owe(a, s);
+        if (owed) archive_owe(a, s);
         pthread_mutex_lock(&a->stream.lock);
         if (!other_store) vclock_join(&a->stream.imaged[s], &a->reader.stored[s]);
         pthread_mutex_unlock(&a->stream.lock);

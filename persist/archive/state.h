@@ -94,7 +94,6 @@ struct listing {
     char first[LAYOUT_KEY_BYTES];
     bool paging;
     struct bounds bounds;     /* of a listing of segments */
-    uint32_t pages;
     bool is_poll;             /* it keeps the keys that came although they are below the bounds */
     bool takes_one_page;      /* after a page's worth of names it ends, unless the last one is a segment within the bounds */
     bool has_gap;             /* it has ended early, or has jumped over streams that it does not know, */
@@ -319,7 +318,6 @@ void stream_step(struct archive *a);
  * stream, so if that is large, an empty one is sent after it. Returns how many segments the stream will have then. */
 uint64_t stream_shorten_end(struct archive *a);
 bool stream_has_stored(struct archive *a, uint64_t segments);
-void stream_owe(struct archive *a, uint32_t shard);
 bool stream_is_idle(struct archive *a);
 size_t stream_waiting_bytes(struct archive *a);
 uint32_t stream_owed_shards(struct archive *a);

@@ -41,7 +41,7 @@ static void owe(struct stream *s, uint32_t shard) {
     atomic_store(&s->any_owed, true);
 }
 
-void stream_owe(struct archive *a, uint32_t shard) {
+void archive_owe(struct archive *a, uint32_t shard) {
     pthread_mutex_lock(&a->stream.lock);
     owe(&a->stream, shard);
     pthread_mutex_unlock(&a->stream.lock);

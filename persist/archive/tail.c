@@ -224,7 +224,7 @@ static void hurry_for_stop(struct archive *a) {
     struct tails *t = &a->tails;
     find_new_dead(a);
     if (t->lost_count > HURRIED_MAX) {
-        for (uint32_t s = 0; s < a->config.shard_count; s++) stream_owe(a, s);
+        for (uint32_t s = 0; s < a->config.shard_count; s++) archive_owe(a, s);
         t->lost_count = t->before_stop = 0;
     }
     for (size_t i = 0; i < t->lost_count; i++) {
@@ -281,7 +281,7 @@ static bool is_more_here(struct archive *a, bool owe) {
         bool more = vclock_get(shard_applied(a->config.shards[s]), index) > t->stored[s];
         shard_give_back(a->config.shards[s]);
         any = any || more;
-        if (more && owe) stream_owe(a, s);
+        if (more && owe) archive_owe(a, s);
     }
     return any;
 }

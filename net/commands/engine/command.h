@@ -324,10 +324,7 @@ static inline bool command_was_quick(const struct call *call, size_t before) {
 /* The time from which EX 10 counts: now_ms, or a later one if the clocks of the nodes differ and no majority agrees (gossip.h). */
 int64_t call_later_ms(const struct call *call);
 /* Finds, checks and runs a command without a client. */
-void command_run_in(struct node *node, unsigned stored_database, const struct bytes *argv, size_t argc, struct buf *out);
-static inline void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out) {
-    command_run_in(node, 0, argv, argc, out);
-}
+void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out);
 
 /* For commands with COMMAND_EVERY_SHARD: calls `visit` for each shard from `first` on, with the shard locked, until it returns false. */
 typedef bool (*call_visit)(struct call *call, uint32_t index, void *arg);
@@ -449,7 +446,6 @@ struct scan_options {
     size_t count;
 };
 static inline bool scan_needs_types(const struct scan_options *o) { return o->has_type || o->with_types; }
-bool call_scan_options(struct call *call, size_t at, enum key_type type, struct scan_options *out); /* KEY_NONE: SCAN */
 bool call_scan_cursor(struct call *call, struct bytes text, uint64_t most, uint64_t *out);
 /* Runs SSCAN, HSCAN and ZSCAN. */
 void call_scan_fields(struct call *call, enum key_type type);

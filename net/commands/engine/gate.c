@@ -428,14 +428,13 @@ void gate_run(struct call *call) {
 void gate_run_locked(struct call *call) { run(call, pass); }
 
 /* Replies in RESP2. */
-void command_run_in(struct node *node, unsigned stored_database, const struct bytes *argv, size_t argc, struct buf *out) {
+void command_run(struct node *node, const struct bytes *argv, size_t argc, struct buf *out) {
     const struct command *c = command_find(argv, argc);
     struct now now = node_now(node);
     struct names names = {0};
     struct call call = {
         .node = node, .command = c, .argv = argv, .argc = argc, .out = out, .now_ms = now.wall_ms, .mono_us = now.mono_us, .names = &names};
     size_t before = out->len;
-    call.database = (uint8_t)stored_database;
     resp_speak(false);
     if (gate_admit(&call) == GATE_RUN) gate_run(&call);
     names_forget(&names, NULL);

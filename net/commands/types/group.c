@@ -173,7 +173,8 @@ void reply_names(struct call *call, const char *format, struct bytes a, struct b
     resp_error_taken(call->out, &text);
 }
 
-void reply_subcommand(struct call *call) {
+/* An error: the subcommand has wrong arguments. */
+static void reply_subcommand(struct call *call) {
     struct buf family = {0};
     for (size_t i = 0; i < call->argv[0].len; i++) buf_put_byte(&family, (uint8_t)toupper(call->argv[0].data[i]));
     struct bytes name = call->argv[1];

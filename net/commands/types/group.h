@@ -77,6 +77,5 @@ void put_groups(struct call *call, const struct stream *s, uint64_t most); /* mo
 void reply_names(struct call *call, const char *format, struct bytes a, struct bytes b);
 #define NO_GROUP "NOGROUP No such consumer group '%.*s' for key name '%.*s'"
 #define NO_KEY_OR_GROUP "NOGROUP No such key '%.*s' or consumer group '%.*s'"
-void reply_subcommand(struct call *call); /* an error: the subcommand has wrong arguments */
 
 #endif

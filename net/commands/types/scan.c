@@ -33,7 +33,7 @@ bool call_scan_cursor(struct call *call, struct bytes text, uint64_t most, uint6
     return good;
 }
 
-bool call_scan_options(struct call *call, size_t at, enum key_type type, struct scan_options *o) {
+static bool read_options(struct call *call, size_t at, enum key_type type, struct scan_options *o) {
     *o = (struct scan_options){.count = COUNT_DEFAULT};
     for (; at < call->argc; at += 2) {
         bool valued = at + 1 < call->argc;
@@ -142,7 +142,7 @@ void call_scan_fields(struct call *call, enum key_type type) {
     struct found found = {.call = call, .options = &options, .shard = place.shard, .type = type};
     uint32_t next = TABLE_TAGS;
     if (place.key) { /* Redis looks at the options of a key that is there only */
-        if (!call_scan_options(call, 3, type, &options)) return;
+        if (!read_options(call, 3, type, &options)) return;
         next = key_field_scan(place.shard, place.key, type, (uint32_t)cursor, options.count, visit_field, &found);
     }
     reply_found(call, &found, next >= TABLE_TAGS ? 0 : next);
@@ -244,7 +244,7 @@ static bool may_lack_names(const struct node *node) {
 }
 
 static bool parse_scan(struct call *call, uint64_t *cursor, struct scan_options *options) {
-    return call_scan_cursor(call, call->argv[1], end_of_keys(call), cursor) && call_scan_options(call, 2, KEY_NONE, options);
+    return call_scan_cursor(call, call->argv[1], end_of_keys(call), cursor) && read_options(call, 2, KEY_NONE, options);
 }
 
 static void cmd_scan(struct call *call) {

@@ -41,7 +41,7 @@ static char *print_number(uint64_t number, char *end) {
     return end;
 }
 
-struct bytes print_id(struct stream_id id, char text[ID_TEXT_MAX]) {
+static struct bytes print_id(struct stream_id id, char text[ID_TEXT_MAX]) {
     char *end = text + ID_TEXT_MAX, *at = print_number(id.number, end);
     *--at = '-';
     at = print_number(id.ms, at);
@@ -369,7 +369,8 @@ uint64_t entry_reply_bytes(const struct stream *s, uint64_t index) {
     return sizeof "*2\r\n$3\r\n1-0\r\n" + field_value(s->place.shard, KEY_STREAM, entry_at(s, index), &scratch).len;
 }
 
-void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back) {
+/* Replies with entries from..to-1, the last one first if `back`. */
+static void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back) {
     size_t start = call->out->len;
     resp_array(call->out, (size_t)(to - from));
     for (uint64_t i = from; i < to && !call_exceeds(call, start); i++) reply_entry(call, s, back ? to - 1 - (i - from) : i);

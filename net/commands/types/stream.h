@@ -51,7 +51,6 @@ bool read_border(struct call *call, struct bytes text, uint64_t number, bool (*s
 bool read_count(struct call *call, struct bytes text, int64_t *count);
 
 #define ID_TEXT_MAX 48
-struct bytes print_id(struct stream_id id, char text[ID_TEXT_MAX]);
 
 /* ----------------------------------------------------------------- replies */
 
@@ -59,8 +58,6 @@ void reply_id(struct buf *out, struct stream_id id);
 void reply_entry(struct call *call, const struct stream *s, uint64_t index);
 void reply_fields(struct buf *out, const struct stream *s, const struct field *of); /* the second part of reply_entry */
 uint64_t entry_reply_bytes(const struct stream *s, uint64_t index); /* reply_entry appends at least so many */
-/* Replies with entries from..to-1, the last one first if `back`. */
-void reply_entries(struct call *call, const struct stream *s, uint64_t from, uint64_t to, bool back);
 /* A name and its value, for XINFO. */
 void put_number(struct buf *out, const char *name, uint64_t number);
 void put_named_id(struct buf *out, const char *name, struct stream_id id);

@@ -1,13 +1,13 @@
 #include "net/routing/locating/slots.h"
 
-struct bytes slot_hashed_part(struct bytes key) {
+static struct bytes hashed_part(struct bytes key) {
     const uint8_t *open = key.len ? memchr(key.data, '{', key.len) : NULL;
     const uint8_t *close = open ? memchr(open, '}', key.len - (size_t)(open - key.data)) : NULL;
     return close && close > open + 1 ? bytes_of(open + 1, (size_t)(close - open) - 1) : key;
 }
 
 bool slot_is_wild(struct bytes pattern) {
-    struct bytes tag = slot_hashed_part(pattern);
+    struct bytes tag = hashed_part(pattern);
     return memchr(pattern.data, '*', (size_t)(tag.data + tag.len - pattern.data));
 }
 
@@ -23,7 +23,7 @@ static uint64_t remainder_of(uint64_t bits) {
 
 /* Zeros in front do not change this CRC, so the odd bytes come first. */
 unsigned slot_of(struct bytes key) {
-    struct bytes text = slot_hashed_part(key);
+    struct bytes text = hashed_part(key);
     uint64_t bits = 0;
     size_t at = 0;
     for (; at < text.len % 8; at++) bits = bits << 8 | text.data[at];

@@ -8,7 +8,6 @@
 
 /* CRC-16/XMODEM of the key, or of its hash tag: the text between its first { and the next }, unless that is empty. */
 unsigned slot_of(struct bytes key);
-struct bytes slot_hashed_part(struct bytes key);
 bool slot_is_wild(struct bytes pattern); /* true if the pattern may match keys in any slot */
 
 /* Starts as {0}. */

@@ -31,7 +31,8 @@ void key_hold_renamed(struct node *node) {
     (void)status; /* keeper_failure reports it */
 }
 
-bool has_larger_peer(const struct node *node) {
+/* The node evicts, and a peer has more room. */
+static bool has_larger_peer(const struct node *node) {
     enum company company = gossip_company(node->gossip);
     return room_evicts(node) && (company == COMPANY_HEARD || company == COMPANY_CUT_OFF);
 }

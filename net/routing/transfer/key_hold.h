@@ -17,7 +17,6 @@ void key_hold_fini(struct key_hold *h);
 
 struct keeper_status;
 bool uses_checkpoints(const struct host *host, const struct keeper_status *disk); /* for a node without a write-ahead log */
-bool has_larger_peer(const struct node *node);                                    /* the node evicts, and a peer has more room */
 bool tokens_are_reached(struct node *node, struct bytes tokens, int64_t now_us);  /* `tokens` come from token_pack */
 bool key_hold_values(struct key_hold *h, struct node *node, uint32_t first_shard, uint32_t end_shard, int64_t now_us);
 bool key_hold_store(struct key_hold *h, struct node *node); /* the object store, if there is one, has this node's writes */
