@@ -29,12 +29,6 @@ void replay_finish(struct wire_writer *w, struct buf *out) {
     buf_put_taken(out, &body);
 }
 
-void replay_write_image(const struct replay *r, uint32_t index, struct buf *out, struct vclock *applied) {
-    shard_lock_merged(r->shards[index]);
-    replay_write_locked_image(r, index, out, applied);
-    shard_unlock(r->shards[index]);
-}
-
 void replay_write_locked_image(const struct replay *r, uint32_t index, struct buf *out, struct vclock *applied) {
     struct shard *shard = r->shards[index];
     struct wire_writer w;
@@ -191,13 +185,6 @@ void replay_deltas_begin(struct replay_deltas *d, const struct replay *r) {
     wire_u64(&d->wire, 0);
     d->empty = d->wire.body.len;
     d->is_tied = false;
-}
-
-bool replay_deltas_add(struct replay_deltas *d, const struct replay *r, uint32_t index, enum feed_reader reader, uint64_t *position) {
-    shard_lock(r->shards[index]);
-    bool reached = replay_deltas_add_locked(d, r, index, reader, position);
-    shard_unlock(r->shards[index]);
-    return reached;
 }
 
 bool replay_deltas_add_locked(struct replay_deltas *d, const struct replay *r, uint32_t index, enum feed_reader reader, uint64_t *position) {

@@ -46,9 +46,7 @@ struct replay {
 };
 #define REPLAY_LONG_BYTES (128U << 20) /* for a node without maxmemory */
 
-/* Appends an image of the shard. `applied`, if not NULL, is set to the writes that it contains. */
-void replay_write_image(const struct replay *r, uint32_t shard, struct buf *out, struct vclock *applied);
-/* Call with the shard's lock. */
+/* Appends an image of the shard. `applied`, if not NULL, is set to the writes that it contains. Call with the shard's lock. */
 void replay_write_locked_image(const struct replay *r, uint32_t shard, struct buf *out, struct vclock *applied);
 
 /* An image that is written in slices, between which clients can use the shard (lattice/replication/image.h). Starts as {0}, and must not move. */
@@ -66,7 +64,7 @@ struct replay_slices {
 };
 #define REPLAY_SLICE_ELEMENTS 4096U /* take about 2 ms */
 #define REPLAY_PAUSE_US 200         /* between two slices. Threads that wait for the shard would not get it otherwise */
-/* Writes the next slice, of so many elements. After the last one it does what replay_write_image does, and returns true. */
+/* Writes the next slice, of so many elements. After the last one it does what replay_write_locked_image does, and returns true. */
 bool replay_write_slice(const struct replay *r, uint32_t shard, struct replay_slices *s, size_t elements, struct buf *out, struct vclock *applied);
 /* Writes the next slice of what the shard has in memory. After the last one it sets *applied and returns true, and the shard stays locked.
  * Unlock it, and go on with replay_write_slice. */
@@ -95,8 +93,8 @@ struct replay_deltas {
 };
 void replay_deltas_begin(struct replay_deltas *d, const struct replay *r);
 /* All that the reader has not read of the shard's feed. False: the shard's log does not reach back to `position`, or no record holds them
- * all: an image must take their place. The position moves in any case. */
-bool replay_deltas_add(struct replay_deltas *d, const struct replay *r, uint32_t shard, enum feed_reader reader, uint64_t *position);
+ * all: an image must take their place. The position moves in any case.
+ * Call with the shard's lock. */
 bool replay_deltas_add_locked(struct replay_deltas *d, const struct replay *r, uint32_t shard, enum feed_reader reader, uint64_t *position);
 /* Appends the message, if there is anything in it; true if so. */
 bool replay_deltas_end(struct replay_deltas *d, struct buf *out);

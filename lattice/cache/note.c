@@ -93,11 +93,6 @@ static uint32_t place_of(const struct note *note, uint64_t hash) {
     return at;
 }
 
-bool note_has_tag(const struct note *note, uint64_t hash) {
-    uint32_t at = place_of(note, hash);
-    return at < note->tag_count && note->tags[at].hash == hash;
-}
-
 bool note_add_tag(struct note *note, struct tag tag) {
     uint32_t at = place_of(note, tag.hash);
     if (at < note->tag_count && note->tags[at].hash == tag.hash) {

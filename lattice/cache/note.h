@@ -45,8 +45,7 @@ struct note {
     uint64_t cas, cas_of; /* memcached clients see `cas` in place of the version, while the version is `cas_of`; 0: no version is */
     struct tag tags[NOTE_TAGS_MAX]; /* sorted by hash */
 };
-#define NOTE_EMPTY ((struct note){.flags = 0})
-/* Quicker than NOTE_EMPTY, since it does not touch the room for tags. */
+/* Quicker than clearing the whole note, since it does not touch the room for tags. */
 static inline void note_clear(struct note *note) { note->cas = note->cas_of = note->stale = note->flags = note->tag_count = 0; }
 
 /* Returns false, and an empty note without touching its tags, if the key has none. */
@@ -56,7 +55,6 @@ bool shard_read_note(const struct shard *shard, const struct key *key, struct no
 void shard_write_note(struct shard *shard, struct key_ref ref, const struct note *note, int64_t now_ms);
 /* False if the note has NOTE_TAGS_MAX others already. */
 bool note_add_tag(struct note *note, struct tag tag) MUST_CHECK;
-bool note_has_tag(const struct note *note, uint64_t hash);
 /* The tag with this name, for a value that is written now. */
 struct tag shard_tag(const struct shard *shard, struct bytes name, int64_t now_ms);
 struct tag shard_tag_of_hash(const struct shard *shard, uint64_t hash, int64_t now_ms);

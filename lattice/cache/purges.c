@@ -81,13 +81,6 @@ struct purge purges_of(struct purges *p, uint64_t tag) {
     return found;
 }
 
-uint64_t purges_count(struct purges *p) {
-    lanes_lock_own(&p->lock);
-    uint64_t count = p->table.count;
-    lanes_unlock_own(&p->lock);
-    return count;
-}
-
 static void saw_clock(struct purges *p, uint64_t clock) {
     uint64_t newest = atomic_load(&p->newest);
     while (clock > newest && clock < CLOCK_MOST && !atomic_compare_exchange_weak(&p->newest, &newest, clock)) {}

@@ -67,7 +67,6 @@ void purges_limit(struct purges *p, uint64_t bytes); /* of memory for them; 0: o
 /* How many purges this process has heard of. While it is 0, no value is purged. */
 static inline uint64_t purges_heard(const struct purges *p) { return atomic_load_explicit(&p->heard, memory_order_relaxed); }
 struct purge purges_of(struct purges *p, uint64_t tag); /* with the floor */
-uint64_t purges_count(struct purges *p);                /* tags in the table */
 
 /* Another thread may hear of a purge while a transaction or script runs. Its view keeps each tag as it was at the first lookup, so that such
  * a purge comes after it. Starts as {0}. */

@@ -290,12 +290,6 @@ void object_record_end_with(struct buf *body, size_t begun, uint64_t tail_bytes)
 
 void object_record_drop(struct buf *body, size_t begun) { body->len = begun - RECORD_BYTES; }
 
-void object_record_write(struct buf *body, enum object_record kind, struct bytes payload) {
-    size_t begun = object_record_begin(body, kind);
-    buf_put_bytes(body, payload);
-    object_record_end(body, begun);
-}
-
 bool object_record_next(struct bytes body, size_t *at, enum object_record *kind, struct bytes *payload, bool *bad) {
     *bad = false;
     if (*at == body.len) return false;

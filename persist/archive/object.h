@@ -85,7 +85,6 @@ enum status object_read_text(struct buf *bytes, const struct keyring *keys, size
 
 /* The records in the body of a segment or a checkpoint object. Their payloads are described in replay.h. */
 enum object_record { OBJECT_DELTAS = 1, OBJECT_IMAGE = 2 };
-void object_record_write(struct buf *body, enum object_record kind, struct bytes payload);
 /* To write a payload directly into the body: begin, append the payload, then end. Drop removes the record instead. */
 size_t object_record_begin(struct buf *body, enum object_record kind);
 void object_record_end(struct buf *body, size_t begun);

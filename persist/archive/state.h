@@ -640,7 +640,7 @@ struct archive {
         pthread_mutex_unlock(&(a)->lock);                                      \
     } while (0)
 
-/* Ends a record that replay_write_image has written. If the image is larger than an object may be, the record is
+/* Ends a record that replay_write_locked_image has written. If the image is larger than an object may be, the record is
  * removed, and `applied` says that it contains nothing. */
 void archive_end_image(struct archive *a, struct buf *body, size_t begun, struct packed_text *tail, uint32_t shard, struct vclock *applied);
 void archive_log(struct archive *a, const char *format, ...) __attribute__((format(printf, 2, 3)));

@@ -19,6 +19,7 @@
 #include "test/fuzz/bucket.h"
 #include "test/fuzz/fuzz.h"
 #include "test/fuzz/recount.h"
+#include "test/unit/whole_records.h"
 
 enum { SHARDS = 2, SITES = 2, STEPS_MAX = 60, STORED_NODE = 9 };
 enum flags { SEALED = 1, SINGLE = 2, BOTH = 4, SURE = 8 };

@@ -15,6 +15,7 @@
 #include "persist/archive/object.h"
 #include "test/unit/archive_world.h"
 #include "test/unit/persist_story.h"
+#include "test/unit/whole_records.h"
 
 #define MS INT64_C(1000)
 #define HOUR (3600 * SECOND)

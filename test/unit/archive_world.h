@@ -17,6 +17,7 @@
 #include "persist/archive/layout.h"
 #include "persist/replay.h"
 #include "sim/devices/store.h"
+#include "test/unit/whole_records.h"
 
 enum { SHARDS = 3, KEYS = 12, NODES = 3 };
 #define KEY_A "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff\n"

@@ -1,6 +1,7 @@
 /* How long values live: expiries, revocations, purged tags and leases. And what watchers are told when keys change. */
 #include "lattice/cache/copied.h"
 #include "test/unit/lattice_nodes.h"
+#include "test/unit/notes.h"
 
 #define GRACE 500
 #define LOOK_AGAIN 30000

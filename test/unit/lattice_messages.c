@@ -8,6 +8,7 @@
 #include "test/unit/exchange.h"
 #include "lattice/access/ahead.h"
 #include "test/unit/lattice_nodes.h"
+#include "test/unit/notes.h"
 
 static uint64_t number_of(const char *word) {
     static const struct {

@@ -2,6 +2,7 @@
 #include "test/unit/lattice_nodes.h"
 
 #include "lattice/storage/noted.h"
+#include "test/unit/notes.h"
 
 #define NAME "sixteen-bytes-00"
 

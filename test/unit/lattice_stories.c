@@ -10,6 +10,7 @@
 #include "test/unit/exchange.h"
 #include "test/unit/later_type.h"
 #include "test/unit/lattice_cast.h"
+#include "test/unit/notes.h"
 
 /* B's answer to what A had when it asked. */
 static void answer(struct cast *c, int from, const struct shard_summary *asked, struct buf *out) {

@@ -3,6 +3,7 @@
 
 #include "sim/recount/shard.h"
 #include "test/unit/net_says.h"
+#include "test/unit/notes.h"
 
 #define ONE ":1\r\n"
 #define ZERO ":0\r\n"

@@ -2,6 +2,7 @@
 #include "net/slots/global_facts.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
+#include "test/unit/notes.h"
 
 #define OK "+OK\r\n"
 #define NIL "$-1\r\n"

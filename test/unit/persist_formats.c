@@ -9,6 +9,7 @@
 #include "persist/disk/journal.h"
 #include "persist/replay.h"
 #include "test/unit/persist_story.h"
+#include "test/unit/whole_records.h"
 
 enum { KIND_AT = 5, FLAGS_AT = 6, HEAD_AT = 32, BODY_AT = 36, PLAIN_AT = 44, CRC_AT = 52, SHARDS = 2 };
 

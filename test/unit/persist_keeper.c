@@ -30,6 +30,7 @@
 #include "sim/devices/disk.h"
 #include "test/unit/exchange.h"
 #include "test/unit/later_type.h"
+#include "test/unit/whole_records.h"
 
 enum { SHARDS = 3, KEYS = 12 };
 

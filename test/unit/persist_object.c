@@ -13,6 +13,7 @@
 #include "persist/archive/layout.h"
 #include "persist/archive/object.h"
 #include "persist/crc32c.h"
+#include "test/unit/whole_records.h"
 
 #define KEY_A "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff\n"
 #define KEY_B "ff112233445566778899aabbccddeeff00112233445566778899aabbccddeeff\n"

@@ -9,6 +9,7 @@
 #include "lattice/cache/repair.h"
 #include "persist/replay.h"
 #include "sim/groups/trial.h"
+#include "test/unit/whole_records.h"
 
 #define SEEDS 4U
 #define MEMBERS 200U /* 100 slices */
