@@ -12,8 +12,8 @@
 #include "gossip/services/streams.h"
 
 #include "core/locks.h"
+#include "core/minmax.h"
 #include "core/pack.h"
-#include "gossip/services/stream_pace.h"
 #include "gossip/services/services.h"
 
 #define PROBE_BYTES 512U
@@ -25,6 +25,86 @@
 #define KEEPALIVE_MS 1000
 
 enum { CLOSES = 1, LACKS = 2 };
+
+/* The round trip of a stream, and how many of its bytes may be unconfirmed.
+ *
+ * All streams to a peer share one link, so a snapshot that filled the link's queue would delay Raft's heartbeats by seconds. A far stream
+ * times one byte in each round trip. Those delays set its window (congestion.h). */
+
+#define STREAM_WINDOW_BYTES_MAX (2U << 20)
+
+struct stream_pace {
+    bool is_bulk;         /* no client waits for the stream's bytes */
+    bool crosses_regions; /* if false, only a long round trip makes the stream far */
+    struct congestion congestion;
+    int64_t least_us, last_us, trip_us, measured_us;
+    struct {
+        int64_t since_us; /* 0: no byte is timed */
+        struct congestion_mark mark;
+    } timed;
+};
+
+#define FAR_US 10000
+#define QUEUE_US 60000      /* the target queueing delay, including the 20 ms that an ack may wait */
+#define OUTDATED_US 5000000 /* an older measurement says nothing about the current queue */
+#define WINDOW_BYTES_MIN (128U << 10)
+#define BULK_WINDOW_BYTES_MIN (32U << 10)
+#define SEGMENT_BYTES (128U << 10)
+#define FAR_SEGMENT_BYTES (30U << 10) /* longer messages wait behind large values between regions */
+#define SEGMENTS_A_WINDOW 16
+
+static bool is_far(const struct stream_pace *p) { return p->crosses_regions || p->least_us >= FAR_US; }
+
+static struct stream_pace stream_pace_new(bool is_bulk) {
+    uint64_t least = is_bulk ? BULK_WINDOW_BYTES_MIN : WINDOW_BYTES_MIN;
+    return (struct stream_pace){
+        is_bulk,
+        .congestion = {.target_us = QUEUE_US, .window = least, .window_least = least, .doubles_to = UINT64_MAX, .is_urgent = !is_bulk}};
+}
+
+static uint64_t stream_pace_window(const struct stream_pace *p) {
+    return is_far(p) ? min_u64(congestion_window(&p->congestion), STREAM_WINDOW_BYTES_MAX) : STREAM_WINDOW_BYTES_MAX;
+}
+
+/* The most bytes in one frame. */
+static uint64_t stream_pace_segment(const struct stream_pace *p) {
+    uint64_t share = p->congestion.window / SEGMENTS_A_WINDOW;
+    return !is_far(p) ? SEGMENT_BYTES : share < FAR_SEGMENT_BYTES ? share : FAR_SEGMENT_BYTES;
+}
+
+/* 0: not measured yet. */
+static int64_t stream_pace_trip_us(const struct stream_pace *p, int64_t now_us) {
+    return p->trip_us && now_us - p->measured_us > OUTDATED_US + p->trip_us ? p->least_us : p->trip_us;
+}
+
+/* A round trip that was measured elsewhere; 0: none. */
+static void stream_pace_hint(struct stream_pace *p, int64_t trip_us) {
+    if (trip_us && (!p->least_us || trip_us < p->least_us)) p->least_us = trip_us;
+}
+
+/* `sent` and `confirmed` are byte offsets. */
+static void stream_pace_sent(struct stream_pace *p, uint64_t sent, uint64_t confirmed, int64_t now_us) {
+    p->congestion.sent = max_u64(p->congestion.sent, sent);
+    if (p->timed.since_us && p->timed.since_us != now_us) return; /* in a burst, the last byte is timed: it meets the longest queue */
+    p->timed.since_us = now_us;
+    p->timed.mark = (struct congestion_mark){sent, sent - confirmed};
+}
+
+static void stream_pace_lost(struct stream_pace *p) { p->timed.since_us = 0; }
+
+static void stream_pace_confirmed(struct stream_pace *p, uint64_t confirmed, struct now now) {
+    if (is_far(p)) congestion_follow_drain(&p->congestion, now.wall_ms);
+    if (!p->timed.since_us || confirmed < p->timed.mark.sent) return;
+    int64_t took_us = max_i64(now.mono_us - p->timed.since_us, 1);
+    stream_pace_hint(p, took_us);
+    int64_t before_us = p->last_us ? p->last_us : p->least_us;
+    p->trip_us = took_us < before_us ? took_us : before_us; /* one slow answer may be a pause of the peer */
+    p->last_us = took_us;
+    p->measured_us = now.mono_us;
+    p->timed.since_us = 0;
+    if (!p->congestion.forth_us) p->congestion.base = (struct delays){p->least_us, p->least_us};
+    if (is_far(p)) congestion_confirm(&p->congestion, p->timed.mark, (struct delays){took_us, took_us}, now);
+}
 
 struct peer_stream {
     struct peer_stream *next;

@@ -1,4 +1,4 @@
-/* The users of a host, and how they change: by commands, by options and files (user_files.h), and by other nodes (shared_users.h).
+/* The users of a host, and how they change: by commands, by options and files (user_files.h), and by other nodes (accounts.c).
  *
  * A change applies from the next command of each client. Connections end if their user is deleted, or loses the right to a subscribed
  * channel. Any thread may call these functions, with no shard locked. `by` is the client that asks for a change, or NULL. */
@@ -40,7 +40,7 @@ bool accounts_is_name(struct bytes name);
 /* Counts a refusal, and adds it to ACL LOG with the present time. */
 void accounts_deny(struct host *h, struct denial denial);
 
-/* For shared_users.c, with `changing` held. Takes over the reference to `user`; NULL deletes the account. `ends_all` closes its
+/* For accounts.c, with `changing` held. Takes over the reference to `user`; NULL deletes the account. `ends_all` closes its
  * connections. Returns a reference to the account, or NULL if it was deleted. */
 struct account *accounts_install(struct host *h, struct bytes name, struct user *user, bool ends_all, struct session *by);
 

@@ -5,6 +5,7 @@
 #include "net/consensus/destination.h"
 #include "net/consensus/leadership.h"
 #include "net/node/defrag.h"
+#include "net/routing/serving/share.h"
 
 #define FOLLOW_MS 20
 #define SUMMARY_MS 100

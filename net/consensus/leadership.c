@@ -4,9 +4,9 @@
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/consensus/backup.h"
-#include "net/consensus/logged_events.h"
 #include "net/consensus/rule_change/coordinator.h"
 #include "net/consensus/capacity.h"
+#include "net/routing/serving/share.h"
 
 #define CHORES_MS 50
 #define MARK_MS 250   /* heartbeat interval */
@@ -27,6 +27,93 @@ struct held {
     struct buf messages; /* (stream is-greeting text)* */
     struct buf events;
 };
+
+/* The Raft leader as the owner of downstreams (net/routing/serving/downstream.h). It has one runner, in its own thread.
+ *
+ * All decided keys are in one shard, so a slow script does not step aside. The downstreams get BUSY, and answer their clients with it. */
+
+struct leader_serving {
+    struct downstreams downstreams; /* must be first */
+    struct downstream_owner owner;
+    struct node_runner runner;
+    struct buf outcomes; /* replies to logged requests, for the next Raft batch */
+    enum busy busy;      /* as the downstreams were told */
+};
+
+struct served_node {
+    struct downstream peer; /* must be first */
+    struct share share;     /* zero until its first session */
+    uint64_t unseen_busy;   /* BUSY items without a BUSY_SEEN */
+    uint64_t busy_at;       /* peer.messages at the first of them */
+};
+
+static struct leader_serving *serving_of(struct node_runner *r) { return (void *)((char *)r - offsetof(struct leader_serving, runner)); }
+
+static void log_outcome(struct share *share, const struct session *s, struct bytes outcome) {
+    (void)s;
+    if (outcome.len) batch_put(&serving_of(share->runner)->outcomes, PART_OUTCOME, outcome);
+}
+
+static void tell_busy(struct node_runner *r, enum busy busy) {
+    struct leader_serving *l = serving_of(r);
+    if (l->busy == busy) return;
+    l->busy = busy;
+    for (struct downstream *peer = l->downstreams.first; peer; peer = peer->next) {
+        struct served_node *n = (struct served_node *)peer;
+        if (peer->stage != DOWNSTREAM_WELCOME) continue;
+        if (busy && !n->unseen_busy++) n->busy_at = peer->messages;
+        downstream_send_at_once(peer, ITEM_BUSY, busy, peer->messages);
+    }
+}
+
+static void take_busy_seen(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u) {
+    struct served_node *n = (struct served_node *)peer;
+    (void)peers;
+    if (item != ITEM_BUSY_SEEN) unpack_fail(u);
+    n->unseen_busy -= n->unseen_busy > 0;
+    share_drop_long_requests(&n->share); /* the downstream has refused those that it was still sending */
+}
+
+static bool run_items(struct downstreams *peers, struct downstream *peer, const struct session_items *items) {
+    struct served_node *n = (struct served_node *)peer;
+    if (!n->share.whole) n->share = (struct share){.runner = &((struct leader_serving *)peers)->runner, .whole = peer};
+    fifo_add(&n->share.runner->shares, &n->share.link, &n->share);
+    n->share.drops_requests = n->unseen_busy && peer->messages > n->busy_at;
+    return share_take(&n->share, items);
+}
+
+static void retire(struct downstreams *peers, struct downstream *peer) {
+    struct served_node *n = (struct served_node *)peer;
+    (void)peers;
+    if (n->share.whole) share_fini(&n->share);
+    downstream_free(peer);
+}
+
+/* Runs requests, and leaves their replies in each downstream's `out`. `mail` may be NULL. Returns when it is due again. */
+static int64_t leader_serving_step(struct leader_serving *l, struct mailbox *mail, int64_t now_us) {
+    for (struct downstream *peer = l->downstreams.first; peer; peer = peer->next) downstream_count_unsent(peer);
+    if (mail) downstreams_take_mail(&l->downstreams, mail);
+    int64_t due_us = node_runner_step(&l->runner, now_us);
+    for (const struct fifo_link *link = l->runner.shares.first; link; link = link->behind) {
+        struct share *share = link->item;
+        buf_pour(&share->out, &share->whole->out);
+        share_count_unsent(share);
+    }
+    return due_us;
+}
+
+static void leader_serving_init(struct leader_serving *l, struct host *h, void (*follow_wants)(struct downstreams *peers)) {
+    *l = (struct leader_serving){.downstreams = {.owner = &l->owner, .worker = &l->runner.base.worker},
+                                 .owner = {sizeof(struct served_node), run_items, take_busy_seen, follow_wants, retire},
+                                 .runner = {.note_reply = log_outcome, .note_busy = tell_busy}};
+    worker_init(&l->runner.base.worker, h);
+}
+
+static void leader_serving_fini(struct leader_serving *l) {
+    downstreams_fini(&l->downstreams);
+    node_runner_fini(&l->runner);
+    buf_fini(&l->outcomes);
+}
 
 struct leadership {
     struct leader_serving serving; /* must be first: it is cast to `struct leadership` */
@@ -82,6 +169,67 @@ static void set_room(struct leadership *r) {
     uint64_t limit = voter_memory_limit(r->config.voter, capacity.limit);
     atomic_store(&node->memory.is_rough, min_u64(limit, capacity.maxmemory) == UINT64_MAX);
     atomic_store(&node->room.most, limit == UINT64_MAX ? 0 : max_u64(limit, 1));
+}
+
+/* ----------------------------------------------------------- logged events */
+
+static void logged_events_put(struct buf *batch, int64_t classes, struct bytes items) {
+    struct buf text = {0};
+    pack_number(&text, ORIGIN_OF_EVENTS);
+    pack_number(&text, (uint64_t)classes);
+    buf_put_bytes(&text, items);
+    batch_put(batch, PART_OUTCOME, buf_bytes(&text));
+    buf_fini(&text);
+}
+
+/* Returns the batch's event items. */
+static struct bytes logged_events_of(struct bytes batch) {
+    struct unpacker u;
+    enum batch_part kind;
+    batch_open(&u, batch);
+    for (struct bytes text; batch_next(&u, &kind, &text);) {
+        struct unpacker part = {text, false};
+        if (kind != PART_OUTCOME || unpack_number(&part) != ORIGIN_OF_EVENTS) continue;
+        unpack_number(&part);
+        return part.rest;
+    }
+    return (struct bytes){0};
+}
+
+void logged_events_follow(struct logged_events *all, struct lineage lineage) {
+    event_backlog_expire(&all->backlog, all->node);
+    if (lineage_is_same(all->lineage, lineage)) return;
+    event_backlog_clear(&all->backlog, all->node);
+    all->lineage = lineage;
+    all->index = 0;
+}
+
+/* Adds a committed batch, unless it is a repeat. */
+static void logged_events_keep(struct logged_events *all, uint64_t index, struct bytes items) {
+    struct buf record = {0};
+    if (!items.len || index <= all->index) return;
+    pack_number(&record, all->index = index);
+    pack_text(&record, items);
+    event_backlog_add(&all->backlog, all->node, buf_bytes(&record), event_backlog_limit(all->node));
+    buf_fini(&record);
+}
+
+void logged_events_apply(struct logged_events *all, uint64_t index, struct bytes part) {
+    struct unpacker u = {part, false};
+    int64_t classes = (int64_t)unpack_at_most(&u, INT32_MAX);
+    if (u.bad) return;
+    all->classes = classes;
+    logged_events_keep(all, index, u.rest);
+}
+
+static void logged_events_put_backlog(const struct logged_events *all, uint64_t after_index, struct buf *items) {
+    for (const struct event_backlog_page *page = fifo_first(&all->backlog.pages); page; page = fifo_next(&page->link)) {
+        for (struct unpacker u = {event_backlog_records(page), false}; unpack_more(&u);) {
+            bool is_missed = unpack_number(&u) > after_index;
+            struct bytes text = unpack_text(&u);
+            if (is_missed) buf_put_bytes(items, text);
+        }
+    }
 }
 
 /* ------------------------------------------------------------------ notices */

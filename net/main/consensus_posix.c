@@ -3,7 +3,6 @@
 #include "core/log.h"
 #include "core/thread_posix.h"
 #include "net/consensus/rule_change/participant.h"
-#include "net/consensus/rule_change/rule_file.h"
 #include "net/consensus/voting.h"
 #include "net/main/archiver_posix.h"
 #include "persist/disk/disk_posix.h"

@@ -7,15 +7,16 @@
  * answer later, and a failed write-ahead log replaces replies. The login comes before the body, so strangers cannot take much memory. */
 #include "net/rest/client.h"
 
+#include <inttypes.h>
 #include <sodium.h>
 
 #include "core/minmax.h"
 #include "core/text.h"
+#include "core/xxh3.h"
 #include "net/commands/engine/fitting.h"
 #include "net/options.h"
 #include "net/rest/commands.h"
 #include "net/rest/response.h"
-#include "net/rest/sync_token.h"
 #include "net/routing/cross_group/merge_replies.h"
 #include "net/server/pipeline.h"
 #include "net/server/request.h"
@@ -43,6 +44,62 @@ struct client {
     struct buf token;     /* of the last login */
     struct user *valid;   /* the version of the user that has accepted it; NULL: not logged in */
 };
+
+/* -------------------------------------------------------------- sync token */
+
+/* The header Upstash-Sync-Token, by which a client reads its own writes on any node. The client returns the last value that it got.
+ *
+ * A sync token is a reply to ANNEAL TOKEN, a dot, and a number that makes it unique. ANNEAL TOKEN alone stays the same for many writes.
+ * A node remembers which tokens it has reached, since ANNEAL AWAIT costs a round trip on a leaf or with groups. Any thread. */
+
+#define SYNC_TOKEN_NONE "0" /* for a client that has not written; some proxies drop an empty header */
+
+#define REMEMBERED 4096U
+
+/* Hashes of tokens. A newer one takes the place of an older one, which then costs another ANNEAL AWAIT. */
+static _Atomic uint64_t reached[REMEMBERED];
+
+static uint64_t hash_of(const struct host *h, struct bytes token) { return xxh3(token, h->run_id[0]); }
+
+static bool sync_token_is_reached(const struct host *h, struct bytes token) {
+    uint64_t hash = hash_of(h, token);
+    return atomic_load(&reached[hash % REMEMBERED]) == hash;
+}
+
+static void sync_token_note_reached(const struct host *h, struct bytes token) {
+    uint64_t hash = hash_of(h, token);
+    atomic_store(&reached[hash % REMEMBERED], hash);
+}
+
+/* Returns the argument for ANNEAL AWAIT. Empty: the header is no token of anneal. */
+static struct bytes sync_token_awaited(struct bytes token) {
+    while (token.len && token.data[--token.len] != '.') {
+    }
+    return token;
+}
+
+/* With groups, a token has a part such as "a:1f-2e-7" for each. A part without a group stands for all keys. */
+static bool replaces(struct bytes parts, struct bytes old_part) {
+    struct bytes group = text_take_until(&old_part, ':');
+    while (parts.len) {
+        struct bytes part = text_take_until(&parts, ','), name = text_take_until(&part, ':');
+        if (!part.len || !old_part.len || bytes_equal(name, group)) return true;
+    }
+    return false;
+}
+
+/* Makes a token from the reply to ANNEAL TOKEN, and the token that the request has brought. `number` counts the tokens of the session.
+ * ANNEAL TOKEN covers only the groups that this connection has used, and the client may have written to others over another one. */
+static void sync_token_make(const struct session *s, struct bytes reply, struct bytes brought, uint32_t number, struct buf *out) {
+    struct bytes fresh = reply_is_error(reply) ? bytes_str("") : reply_take_text(&reply);
+    buf_put_bytes(out, fresh);
+    for (struct bytes old = sync_token_awaited(brought); old.len;) {
+        struct bytes part = text_take_until(&old, ',');
+        if (!replaces(fresh, part)) buf_printf(out, "%s%.*s", out->len ? "," : "", (int)part.len, (const char *)part.data);
+    }
+    buf_printf(out, ".%" PRIx64, s->host->run_id[0] + (s->id << 32) + number);
+    sync_token_note_reached(s->host, buf_bytes(out));
+}
 
 /* ---------------------------------------------------------------- responses */
 

@@ -19,7 +19,7 @@ struct capacity {
     struct heavy_slot {
         unsigned slot;
         uint64_t bytes;
-    } heavy[HEAVY_SLOTS_MAX]; /* see migration/heavy_slots.h */
+    } heavy[HEAVY_SLOTS_MAX]; /* see migration/migrator.c */
 };
 
 struct capacity capacity_of(struct node *node); /* without heavy slots */

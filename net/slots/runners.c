@@ -5,13 +5,89 @@
 #include "lattice/values/hash.h"
 #include "net/routing/serving/forwarded_scripts.h"
 #include "net/slots/group.h"
-#include "net/slots/ordered_replies.h"
 #include "net/slots/relayed_writes.h"
 
 #define QUEUED_BYTES_MAX (32U << 20)
 #define CHANGES_BYTES_MAX (1U << 20) /* beyond it, FLUSHED stands for them */
 #define KEPT_BYTES (16U << 10)
 #define KEPT_REPLY_BYTES (512U << 10) /* of all shares of a downstream */
+
+/* A reply carries the messages that its script or transaction has published, and subscribers expect them in the order of the writes. So
+ * each such message draws a **sequence number** while its shards are locked, and the replies of all runners (runners.h) leave in that order.
+ *
+ * Only the owner of the downstream calls these functions, except for the first. */
+
+/* Replies that wait for earlier sequence numbers. Starts as {0}. */
+struct ordered_replies {
+    struct waiting_replies *first;
+    bool have_reads; /* some of the replies are for tracked reads */
+    _Atomic uint64_t last_seq;
+};
+
+/* The sequence numbers of one share. Starts as {0}. */
+struct seqs {
+    struct buf drawn;       /* (offset in the share's `out`, sequence number)* */
+    _Atomic uint64_t first; /* of `drawn`; 0: none */
+    uint64_t last_added;
+};
+
+struct waiting_replies {
+    struct waiting_replies *next;
+    uint64_t seq;
+    struct relayed_writes *relayed;
+    struct buf items;
+};
+
+static void append(struct waiting_replies *w, struct downstream *whole, struct bytes items) {
+    buf_put_bytes(&w->items, items);
+    atomic_fetch_add(&whole->unsent.bytes, (int64_t)items.len);
+}
+
+/* In the share's thread. */
+static void ordered_replies_draw(struct ordered_replies *all, const struct share *share, struct seqs *t) {
+    uint64_t seq = atomic_fetch_add(&all->last_seq, 1) + 1;
+    if (!t->drawn.len) atomic_store(&t->first, seq);
+    pack_number(&t->drawn, share->out.len);
+    pack_number(&t->drawn, seq);
+}
+
+/* Copies the share's `out`, and takes its sequence numbers and relayed writes. */
+static void ordered_replies_add(struct ordered_replies *all, const struct share *share, struct seqs *t, struct relayed_writes **relayed) {
+    struct unpacker seqs = {buf_bytes(&t->drawn), false};
+    struct waiting_replies **at = &all->first;
+    for (size_t from = 0, to; from < share->out.len; from = to) {
+        to = unpack_more(&seqs) ? unpack_number(&seqs) : share->out.len;
+        while (*at && (*at)->seq <= t->last_added) at = &(*at)->next;
+        if (to > from) {
+            struct waiting_replies *w = mem_alloc(sizeof *w);
+            *w = (struct waiting_replies){*at, t->last_added, .relayed = *relayed};
+            *relayed = NULL;
+            append(*at = w, share->whole, bytes_of(share->out.data + from, to - from));
+        }
+        if (unpack_more(&seqs)) t->last_added = unpack_number(&seqs);
+    }
+    buf_fini(&t->drawn);
+    atomic_store(&t->first, 0);
+}
+
+/* Appends to whole->out. */
+static void ordered_replies_release(struct ordered_replies *all, struct downstream *whole, uint64_t before) {
+    for (struct waiting_replies *w; (w = all->first) && w->seq < before; mem_free(w)) {
+        all->first = w->next;
+        relayed_writes_take(whole, &w->relayed);
+        buf_put_bytes(&whole->out, buf_bytes(&w->items));
+        atomic_fetch_sub(&whole->unsent.bytes, (int64_t)w->items.len);
+        buf_fini(&w->items);
+    }
+    all->have_reads &= all->first != NULL;
+}
+
+/* Resent after the replies. */
+static void ordered_replies_note_change(struct ordered_replies *all, struct downstream *whole, struct bytes item) {
+    struct waiting_replies *w = all->have_reads ? all->first : NULL;
+    while (w && w->next) w = w->next;
+    if (w) append(w, whole, item);
+}
 
 struct group_share {
     struct share base; /* must be first */

@@ -4,14 +4,19 @@
  * Files that were refused are tried again, since time alone may make them valid. */
 #include "net/tls/settings_openssl.h"
 
+#include <limits.h>
+#include <poll.h>
+#include <sys/eventfd.h>
+#include <unistd.h>
+
 #include "core/locks.h"
 #include "core/log.h"
 #include "core/mem.h"
+#include "core/thread_posix.h"
 #include "net/clients/host.h"
 #include "net/options.h"
 #include "net/tls/context_openssl.h"
 #include "net/tls/files_posix.h"
-#include "net/tls/watcher_posix.h"
 
 #define FIRST_OPTION OPTION_TLS_CERT_FILE
 #define LAST_OPTION OPTION_TLS_SESSION_CACHE_TIMEOUT
@@ -98,6 +103,55 @@ bool tls_is_wanted(const struct config *config) {
     return config_integer(config, OPTION_TLS_PORT) || config_integer(config, OPTION_MEMCACHED_TLS_PORT) ||
            config_integer(config, OPTION_HTTP_TLS_PORT) || config_integer(config, OPTION_CLUSTER_CLIENT_TLS_PORT) ||
            config_integer(config, OPTION_SENTINEL_TLS_PORT) || config_integer(config, OPTION_REST_TLS_PORT);
+}
+
+/* The thread that checks for renewed certificates. It polls, since inotify sees neither NFS nor a symbolic link that is swapped further up
+ * the path. */
+
+struct tls_watcher {
+    int64_t (*check)(void *arg);
+    void *arg;
+    int64_t pause_s;
+    int wake;
+    atomic_bool stopping;
+    pthread_t thread;
+};
+
+static int timeout_ms(int64_t pause_s) {
+    if (!pause_s) return -1;
+    return pause_s < INT_MAX / 1000 ? (int)pause_s * 1000 : INT_MAX;
+}
+
+static void *run(void *arg) {
+    struct tls_watcher *w = arg;
+    for (;;) {
+        eventfd_t count;
+        if (poll(&(struct pollfd){.fd = w->wake, .events = POLLIN}, 1, timeout_ms(w->pause_s)) > 0) eventfd_read(w->wake, &count);
+        if (atomic_load(&w->stopping)) return NULL;
+        w->pause_s = w->check(w->arg);
+    }
+}
+
+/* Calls `check` after pause_s, and again after the seconds that it returns. A pause of 0 is infinite. Returns NULL if no thread can be
+ * started. */
+static struct tls_watcher *tls_watcher_open(int64_t pause_s, int64_t (*check)(void *arg), void *arg) {
+    struct tls_watcher *w = mem_alloc(sizeof *w);
+    *w = (struct tls_watcher){.check = check, .arg = arg, .pause_s = pause_s, .wake = eventfd(0, EFD_CLOEXEC | EFD_NONBLOCK)};
+    if (w->wake >= 0 && thread_start(&w->thread, run, w)) return w;
+    if (w->wake >= 0) close(w->wake);
+    mem_free(w);
+    return NULL;
+}
+
+/* Ends the current pause. Any thread. */
+static void tls_watcher_wake(struct tls_watcher *w) { eventfd_write(w->wake, 1); }
+
+static void tls_watcher_close(struct tls_watcher *w) {
+    atomic_store(&w->stopping, true);
+    tls_watcher_wake(w);
+    pthread_join(w->thread, NULL);
+    close(w->wake);
+    mem_free(w);
 }
 
 struct tls *tls_open(struct host *host, struct buf *error) {

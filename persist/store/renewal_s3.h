@@ -4,7 +4,20 @@
 #ifndef ANNEAL_PERSIST_STORE_RENEWAL_S3_H
 #define ANNEAL_PERSIST_STORE_RENEWAL_S3_H
 
-#include "persist/store/role_s3.h"
+#include "persist/store/http_s3.h"
+#include "persist/store/role.h"
+
+/* Asks the service of a role for credentials. The requests run beside those to S3, in the driver's thread, so a slow service holds up
+ * neither them nor any client. */
+
+/* One exchange with the service. For an instance it has three requests: for a token, the role's name, and its credentials. */
+struct role_fetch {
+    struct http http;
+    unsigned step;
+    struct buf token, body;
+    struct role_answer answer;
+    char why[STORE_WHY_BYTES]; /* after ROLE_FAILED; has no secrets */
+};
 
 struct renewal {
     struct credentials_source source;

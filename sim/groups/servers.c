@@ -6,7 +6,6 @@
 #include "net/clients/events.h"
 #include "net/routing/forwarding/route.h"
 #include "net/consensus/rule_change/participant.h"
-#include "net/consensus/rule_change/rule_file.h"
 #include "net/consensus/voting.h"
 #include "net/server/request.h"
 #include "net/slots/serving.h"

@@ -9,6 +9,7 @@
 #include "gossip/replication/file_loads.h"
 #include "gossip/replication/joining.h"
 #include "gossip/services/holders.h"
+#include "lattice/access/readers.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
@@ -20,7 +21,6 @@
 #include "net/commands/engine/monotonic.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/renames.h"
-#include "net/commands/engine/sharing.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/engine/steps.h"
 #include "net/commands/engine/touching.h"
@@ -272,7 +272,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     return GATE_RUN;
 }
 
-/* X(is_active, prepare, spares_shared). spares_shared: the lock-free reads of sharing.c may skip the step. If in doubt, use false. */
+/* X(is_active, prepare, spares_shared). spares_shared: the lock-free reads of gate.c may skip the step. If in doubt, use false. */
 #define PREPARATIONS(X)                                                                                                                    \
     X(needs_fence, routing_fence, false)                                                                                                   \
     X(invalidating_applies, invalidating_prepare, false)                                                                                   \
@@ -344,6 +344,44 @@ static void track_reads(struct call *call, const struct description *d) {
     X(monotonic_applies, monotonic_finish)                                                                                                 \
     X(was_shown, ask_finish)
 
+/* ----------------------------------------------------------------- sharing */
+
+/* Reads of a hot key run concurrently, without the lock of its shard (lattice/access/readers.h).
+ *
+ * A row may set `shares` if its handler looks at one key, writes nothing to the shard, and never waits: SHARES_ANY if it reads one
+ * element, SHARES_SMALL if it reads many. test/contention needs a case for each such row. */
+
+static bool has_idle_time(const struct call *call, uint32_t shard) {
+    const struct key_uses *uses = &call->session->host->key_uses;
+    return !key_uses_are_noted(uses) || key_uses_has_read(uses, shard, call->first_ref.hash, call->mono_us);
+}
+
+static bool needs_no_step(const struct call *call, uint32_t index) {
+    bool exists, any_size = call->command->shares == SHARES_ANY;
+    if (!shard_read_changes_nothing(call->node->shards[index], call->first_ref, any_size, call->now_ms, &exists)) return false;
+    if (call->session->wait.reason || call->session->lookahead) return false; /* a peer's answer may be newer */
+    bool asks = atomic_load_explicit(&call->node->asks, memory_order_relaxed);
+    if (exists) return !(asks && ask_is_new(call, call->first_ref.hash)) && has_idle_time(call, index);
+    return !asks && !events_want(call->session->host, EVENT_MISS);
+}
+
+/* Runs the handler of a client's call, if no step of the gate has anything to do for it. False: nothing was done, so lock the shard. */
+static bool sharing_run(struct call *call) {
+    unsigned reader = call->session->worker->reader;
+    uint32_t index = command_shard_of_one(call);
+    struct shard *shard = call->node->shards[index];
+    if (!shard_enter(shard, reader) && !(shard_is_hot(shard, reader, call->first_ref.hash) && node_open(call->node, index, reader)))
+        return false;
+    bool runs = !call->session->tracking && !needs_preparing(call) && needs_no_step(call, index);
+    if (runs) {
+        call->no_touch = true;
+        call->command->handler(call);
+        if (call->node->logs) node_note_read(call->node, index);
+    }
+    shard_leave(shard, reader);
+    return runs;
+}
+
 /* ------------------------------------------------------------------ running */
 
 static OUTLINED bool prepare_all(struct call *call) {
@@ -395,7 +433,7 @@ static bool needs_slow_shard(const struct call *call) {
 
 static void lock_and_pass(struct call *call) {
     struct command_locks locks;
-    if (call->session && call->session->worker->reader && call->command->shares && sharing_run(call, needs_preparing)) return;
+    if (call->session && call->session->worker->reader && call->command->shares && sharing_run(call)) return;
     while (unlikely(needs_slow_shard(call) || !command_lock_one(call, &locks))) {
         if (call->session) {
             command_set_aside(call);

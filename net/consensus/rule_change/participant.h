@@ -34,4 +34,8 @@ void rule_participant_tick(struct rule_participant *p);
 void rule_participant_wake_by(struct rule_participant *p, struct waker waker);
 int64_t rule_participant_step(struct rule_participant *p); /* returns when to call again */
 
+/* The file anneal-rule has the last rule that this node has learned from the voters. After a restart, its options may name fewer keys. It
+ * would then treat the others as merged until it reaches a voter. */
+void rule_file_read(struct host *h); /* after the node has opened its dir, and before it serves clients */
+
 #endif

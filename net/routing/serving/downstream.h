@@ -1,7 +1,7 @@
 /* A **downstream** is a node that forwards requests here, on one stream (forwarding/protocol.h). This file reads the items that concern the
  * whole stream, and passes those of each session on to a share (share.h).
  *
- * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/consensus/serving.h), or the serving code of a node in a
+ * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/consensus/leadership.c), or the serving code of a node in a
  * group (net/slots/serving.h). Threads: one at a time, unless a field says otherwise. */
 #ifndef ANNEAL_NET_ROUTING_SERVING_DOWNSTREAM_H
 #define ANNEAL_NET_ROUTING_SERVING_DOWNSTREAM_H

@@ -4,7 +4,7 @@
  * must not be served again. Others were written by a stale map, and exist nowhere else. So a sweep takes three steps for each batch:
  *
  *   1. Keys that are surely new go to their slots' owners (late_writes.h).
- *   2. All keys are saved in a file (orphan_file.h).
+ *   2. All keys are saved in a file.
  *   3. Keys that have not changed meanwhile are deleted.
  *
  * The shard's removals (lattice/cache/tombstones.h) follow its keys, a chunk at a time.
@@ -15,13 +15,15 @@
  * Tombstones tell exactly which writes are new. Without them, an orphan is surely new if it was written after its slot's last migration.
  * Every orphan on a **witness** is new, too. That is a process that took part in the whole migration, and so has deleted all copied keys.
  * Of the members that announce orphans, one sweeps at a time: witnesses first, then the lowest id. */
+#include <stdio.h>
+
 #include "core/log.h"
 #include "gossip/trips.h"
 #include "net/commands/rdb/values.h"
-#include "net/slots/migration/orphan_file.h"
 #include "net/slots/migration/state.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
+#include "persist/rdb/export.h"
 
 #define LAG_ATTEMPTS 2U /* the number of attempts by which a participant's stored map may lag */
 #define BATCH_KEYS 256U
@@ -31,6 +33,71 @@
 #define TURN_MS 500 /* a sweep waits this long for the announcements of other members */
 #define RETRY_MS 10000
 #define REPORT_MS 10000
+
+/* Saves orphaned keys in `dir`, as anneal-dropped-orphans.TIME.rdb. The file is complete after each batch. */
+
+struct orphan {
+    uint64_t hash;
+    struct buf name, dump; /* the name as it is stored */
+    int64_t expiry;
+    bool is_late; /* its owner is sent some of its writes */
+};
+
+/* Starts as {0}. */
+struct orphan_file {
+    struct rdb_export export;
+    uint64_t bytes; /* without the footer; 0: the next batch begins a new file */
+    int64_t named_ms;
+};
+
+/* Without `out`, this only raises the RDB version. */
+static bool export_keys(struct rdb_export *e, const struct orphan *keys, size_t count, struct buf *out) {
+    for (const struct orphan *k = keys; k < keys + count; k++) {
+        struct bytes stored = buf_bytes(&k->name);
+        struct rdb_name name = {database_selected(&e->order, database_of(stored)), database_shown(stored), k->expiry};
+        if (!rdb_export_dump(e, name, buf_bytes(&k->dump), out)) return false;
+    }
+    return true;
+}
+
+static enum status write_at(const struct disk_port *dir, const char *name, uint64_t at, struct bytes bytes) {
+    int file;
+    enum status status = dir->open(dir->self, name, &file);
+    if (status != STATUS_OK) return status;
+    status = dir->cut(dir->self, file, at);
+    if (status == STATUS_OK) status = dir->append(dir->self, file, bytes);
+    if (status == STATUS_OK) status = dir->sync(dir->self, file);
+    dir->close(dir->self, file);
+    if (status != STATUS_OK && !at) dir->remove(dir->self, name);
+    return status;
+}
+
+/* The version is in the header, so a key that needs a higher one begins a new file. */
+static MUST_CHECK enum status orphan_file_append(struct orphan_file *f, struct node *node, const struct orphan *keys, size_t count) {
+    struct orphan_file next = *f;
+    struct buf out = {0};
+    char name[64];
+    if (!node->keeper) return STATUS_OK;
+    if (!export_keys(&next.export, keys, count, NULL)) return STATUS_ERR_INVALID;
+    if (!f->bytes || next.export.version != f->export.version) {
+        int64_t now_ms = node_now(node).wall_ms;
+        next = (struct orphan_file){{.order = databases_order(&node->databases), .version = next.export.version},
+                                    .named_ms = now_ms > f->named_ms ? now_ms : f->named_ms + 1};
+        rdb_export_begin(&next.export, &out);
+    }
+    uint64_t at = next.bytes;
+    export_keys(&next.export, keys, count, &out);
+    next.bytes += out.len;
+    struct rdb_export ended = next.export;
+    rdb_export_end(&ended, &out);
+    snprintf(name, sizeof name, "anneal-dropped-orphans.%lld.rdb", (long long)next.named_ms);
+    enum status status = write_at(&keeper_config_of(node->keeper)->disk, name, at, buf_bytes(&out));
+    buf_fini(&out);
+    if (status == STATUS_OK) *f = next;
+    if (status == STATUS_OK && !at)
+        log_line(LOG_WARNING, "groups: this node has keys of other groups' slots, which may lack their writes. It moves them to %s", name);
+    return status;
+}
 
 struct orphans {
     uint32_t shards_left;
