@@ -29,4 +29,10 @@ enum status os_claim_dir(const char *dir, uint64_t given, uint64_t *node_id, str
  * directory, so only one process at a time can have this text. */
 enum status os_place(const char *dir, struct buf *out, struct buf *error) MUST_CHECK;
 
+/* Checks whether this process could write to a path. These functions create nothing. False: errno says why. */
+
+/* True if the path is writable, or is missing and could be created. `makes_parents`: missing directories above it would be created, too. */
+bool access_to_file(const char *path, bool makes_parents);
+bool access_to_dir(const char *path, bool makes_parents);
+
 #endif

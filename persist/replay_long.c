@@ -12,7 +12,6 @@
 #include "lattice/merging/merging.h"
 #include "lattice/replication/answer_slices.h"
 #include "lattice/replication/image.h"
-#include "lattice/replication/image_read.h"
 
 #define PART_BYTES (1U << 20)
 #define PURGE_BYTES (4U << 20)

@@ -31,4 +31,18 @@ void mismatch_tick(struct gossip *g);
 uint64_t mismatch_flags(struct gossip *g);              /* the flags for this node's sender info */
 bool mismatch_explains_silence(const struct gossip *g); /* the log file explains why an address may not answer */
 
+/* Options that should be equal on all nodes (mismatch.c). */
+
+struct settings {
+    struct setting at[GOSSIP_SETTINGS_MAX];
+    uint32_t count;
+    bool has_news; /* the cluster keys have changed */
+    int64_t next_us;
+};
+
+struct member;
+void settings_tick(struct gossip *g);
+void settings_compare(struct gossip *g, struct member *m, const struct sender_info *info);
+void settings_info(const struct gossip *g, const struct member *m, struct member_info *out); /* NULL: this node */
+
 #endif

@@ -22,7 +22,6 @@
 #include "gossip/members/mismatch.h"
 #include "gossip/members/node_name.h"
 #include "gossip/members/places.h"
-#include "gossip/members/settings.h"
 #include "gossip/members/copies.h"
 #include "gossip/members/duplicate_ids.h"
 

@@ -4,7 +4,7 @@
  * client sees one without the others. If one has to wait, all do (deferred.c), unless its shard is catching up. */
 #include "gossip/members/bundles.h"
 #include "gossip/replication/prefixes.h"
-#include "lattice/access/ahead.h"
+#include "lattice/access/prefetch.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/resets.h"
 #include "lattice/replication/ties.h"

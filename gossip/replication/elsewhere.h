@@ -14,4 +14,10 @@ void gossip_needs_holder(struct gossip *g, int64_t now_us);
 void gossip_evicts_only_expiring(struct gossip *g, bool is_volatile);
 bool gossip_has_volatile_peer(const struct gossip *g); /* some member has reported a volatile- policy */
 
+/* Every member must keep all revocations. So the smallest one that evicts limits how many the clients of this node may make. */
+
+struct member;
+void smallest_limits_revocations(struct gossip *g); /* sets mem_total.revoked_bytes_max_of_peers */
+uint64_t member_memory(const struct member *m);     /* the member's maxmemory, without its SSD; UINT64_MAX: no limit */
+
 #endif

@@ -4,7 +4,7 @@
  * The cluster no longer waits for the member, and keeps only what that merge needs:
  *
  *   its replicas and its stream     no replica is retired (retire.c), and its stream in the object store stays open (stable.c)
- *   resets of its increments        until memory is short (lattice/replication/drops.h)
+ *   resets of its increments        until memory is short (lattice/replication/resets.h)
  *   expired keys that it may have   within their budget, since it may have refreshed them (expired.c)
  *   revocations that have ended     since it may have written to their keys
  *
@@ -12,7 +12,7 @@
 #include "gossip/replication/grace.h"
 
 #include "gossip/replication/replication.h"
-#include "lattice/replication/drops.h"
+#include "lattice/replication/resets.h"
 
 #define GRACE_MS (INT64_C(7) * 86400000)
 #define STARTS_LEAST 32U /* restarts that a grace period tolerates, plus two per member for rolling restarts */

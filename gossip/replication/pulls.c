@@ -7,7 +7,7 @@
 #include "gossip/replication/long_holds.h"
 #include "gossip/replication/prefixes.h"
 #include "gossip/replication/pull_slices.h"
-#include "gossip/replication/smallest.h"
+#include "gossip/replication/elsewhere.h"
 #include "lattice/cache/cache_keys.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/reserved.h"

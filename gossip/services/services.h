@@ -172,7 +172,7 @@ struct services {
         atomic_bool has_polls;
         uint64_t number;
         struct fifo answers; /* name_answers.c */
-        struct fifo caches;  /* name_cache.c: those that no command has, oldest first; the lock of `polls` guards them */
+        struct fifo caches;  /* key_names.c: those that no command has, oldest first; the lock of `polls` guards them */
         _Atomic uint64_t cache_count, cached_bytes;
     } key_names;
     struct requests inquiries;   /* inquiries.c; guarded like `censuses` */
@@ -262,7 +262,7 @@ void touched_init(struct gossip *g);
 void touched_free(struct gossip *g);
 message_reader touched_read;
 
-/* key_names.c, name_answers.c, name_cache.c: the names of evicted keys. */
+/* key_names.c, name_answers.c, key_names.c: the names of evicted keys. */
 void key_names_init(struct gossip *g);
 void key_names_free(struct gossip *g);
 int64_t key_names_tick(struct gossip *g);

@@ -4,7 +4,7 @@
 
 #include "core/order.h"
 #include "lattice/cache/writes.h"
-#include "lattice/storage/evicted_dots.h"
+#include "lattice/storage/ghosts.h"
 #include "lattice/values/past.h"
 
 /* Returns the hashes of all keys, also of evicted and expired ones. Some may repeat. */

@@ -5,7 +5,7 @@
 #include "lattice/cache/partial.h"
 #include "lattice/cache/tombstones.h"
 #include "lattice/cache/shortcuts.h"
-#include "lattice/cache/strays.h"
+#include "lattice/cache/repair.h"
 #include "lattice/cache/unread.h"
 #include "lattice/cache/writes.h"
 

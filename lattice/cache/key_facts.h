@@ -22,4 +22,7 @@ struct key_facts {
 };
 struct key_facts shard_key_facts(struct shard *shard, struct key_ref ref, int64_t now_ms);
 
+/* The time of a key's oldest write. The key must be in memory, and its shard locked. */
+int64_t key_oldest_ms(struct shard *shard, struct key *key); /* only the first increment of each node has a time */
+
 #endif

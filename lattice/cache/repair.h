@@ -9,13 +9,14 @@
  * An evicted key waits until it is whole here. In the last two cases, lacked_may_be_new keeps it from being removed meanwhile.
  *
  * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. repair_lifetimes writes.
- * It also evicts remainders (remainders.h), removes stray consumers (strays.h) and revives keys (revival.h).
+ * It also evicts remainders (remainders.h), removes stray consumers (repair.h) and revives keys (revival.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_MEND_H
 #define ANNEAL_LATTICE_MEND_H
 
 #include "core/sorted.h"
+#include "lattice/storage/keys.h"
 #include "lattice/values/element.h"
 
 struct shard;
@@ -54,5 +55,13 @@ void key_clear_expiry(struct shard *shard, struct key *key, int64_t now_ms); /* 
 void repair_lifetimes(struct shard *shard, int64_t now_ms);
 void repair_list_waiting(struct shard *shard, struct buf *key_hashes); /* appends the keys whose repair needs their evicted values */
 void repair_fini(struct shard *shard);
+
+/* Removes the consumers that a merge has left without their stream.
+ *
+ * A worker that polls writes its consumer, and nothing else. If that is concurrent with DEL or SET, the consumer would show as an empty
+ * stream. A consumer that overtakes the creation of its stream goes as well: it has nothing pending, and its next poll writes it again.
+ *
+ * Threads: hold the shard's lock. */
+void strays_note(struct shard *shard, const struct key *key, uint64_t key_hash); /* a merge has changed the key */
 
 #endif

@@ -5,7 +5,7 @@
 #include "lattice/cache/tombstone_format.h"
 #include "lattice/cache/revival_copy.h"
 #include "lattice/cache/writes.h"
-#include "lattice/storage/evicted_dots.h"
+#include "lattice/storage/ghosts.h"
 #include "lattice/storage/tally.h"
 
 #define TOMBSTONE_BYTES (32U << 10)

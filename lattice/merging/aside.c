@@ -3,7 +3,7 @@
 
 #include "lattice/cache/repair.h"
 #include "lattice/merging/merging_state.h"
-#include "lattice/replication/image_read.h"
+#include "lattice/replication/image.h"
 
 struct shard *shard_new_staging(const struct shard *shard) {
     struct shard_config config = shard->config;

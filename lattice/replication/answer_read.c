@@ -6,7 +6,7 @@
 
 #include "lattice/replication/answer.h"
 #include "lattice/replication/delta.h"
-#include "lattice/replication/image_read.h"
+#include "lattice/replication/image.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/plain.h"
 

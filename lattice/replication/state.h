@@ -2,7 +2,6 @@
 #ifndef ANNEAL_LATTICE_REPLICATION_STATE_H
 #define ANNEAL_LATTICE_REPLICATION_STATE_H
 
-#include "lattice/replication/drops.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/floors.h"
@@ -82,7 +81,7 @@ struct shard_replication {
     unsigned fetched;    /* atomic: see shard_fetched */
     bool hashes_patches; /* atomic: see shard_hash_patches */
     struct prefix_sink prefixes;
-    struct drops { /* drops.h */
+    struct drops { /* resets.h */
         struct drop_listener listener;
         bool sifts, has_dropped;
     } drops;

@@ -122,4 +122,11 @@ static inline struct ghosts_summary ghosts_find_spilled(const struct shard *shar
     return s;
 }
 
+/* Queries on a key's evicted or spilled writes. Hold the shard's lock. */
+
+/* True if an evicted write of the key is beyond the vector. For a hidden key, any evicted write counts. */
+bool evicted_dots_exceed(const struct shard *shard, uint64_t key_hash, const struct vclock *vector);
+/* Sums the dots of locally evicted values that were written without a TTL. */
+uint64_t evicted_untimed_sum(const struct shard *shard, uint64_t key_hash);
+
 #endif

@@ -12,7 +12,6 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-#include "core/access_posix.h"
 #include "core/os_posix.h"
 #include "core/text.h"
 #include "lattice/storage/level.h"

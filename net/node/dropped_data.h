@@ -1,7 +1,7 @@
 /* Saves data that cannot be merged as RDB files in the node's directory, and logs their names:
  *
  *   anneal-dropped-keys.TIME.rdb       all keys of a node that resyncs
- *   anneal-dropped-counts.TIME.rdb     increments whose reset was forgotten (lattice/replication/drops.h)
+ *   anneal-dropped-counts.TIME.rdb     increments whose reset was forgotten (lattice/replication/resets.h)
  *
  * A node that resyncs also keeps its revocations and purges. These merge whatever else the cluster has forgotten. It leaves
  * out the revocations that the cluster has had, since UNREVOKE may have ended them. When it has caught up, it repeats its deletes. */

@@ -11,8 +11,9 @@
 #define ANNEAL_PERSIST_DECIDED_BATCH_H
 
 #include "core/pack.h"
-#include "lattice/replication/image_read.h"
-#include "persist/decided/snapshot_writer.h"
+#include "lattice/replication/image.h"
+#include "persist/decided/spool.h"
+#include "persist/replay.h"
 
 enum batch_part { PART_DELTA, PART_IMAGE, PART_RULE, PART_OUTCOME };
 #define ORIGIN_OF_EVENTS 0
@@ -60,5 +61,20 @@ void batch_stream_feed(struct batch_stream *s, const struct batch_reader *r, str
 bool batch_stream_end(struct batch_stream *s); /* returns as batch_apply does; *s is {0} again */
 /* batch_apply for a spool. Also false if the spool cannot be read. An empty spool is valid. */
 bool batch_apply_spool(const struct batch_reader *r, struct spool *batch);
+
+/* Writes a snapshot (batch.h) to a spool in steps of some milliseconds, between which the shard may change.
+ *
+ * The first pass writes the slices of the image to a spool of its own. The second pass copies them, without the elements that were changed
+ * during the first one (lattice/replication/image.h). One thread. */
+
+/* `from` has one shard. A slice has up to `elements`. */
+struct snapshot_writer *snapshot_writer_new(const struct replay *from, size_t elements, const struct spool_config *config);
+void snapshot_writer_free(struct snapshot_writer **w); /* sets *w to NULL, which it may already be */
+/* True during the first pass. The snapshot has the keys as they are at its last step. */
+bool snapshot_writer_reads_keys(const struct snapshot_writer *w);
+/* `front`: the batch's time, and its parts before the image. Returns true after the last step. The caller then owns *out, which is NULL if
+ * the disk has failed. */
+bool snapshot_writer_step(struct snapshot_writer *w, struct bytes front, struct spool **out);
+uint64_t snapshot_writer_bytes(const struct snapshot_writer *w); /* bytes that both passes have written so far */
 
 #endif

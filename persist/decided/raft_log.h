@@ -87,4 +87,13 @@ bool raft_log_read_proposal(const struct raft_log *l, uint64_t upto, uint64_t *i
 /* Moves *index to the entry before that proposal, and returns the index of its last entry. 0: there is none. */
 uint64_t raft_log_find_proposal(const struct raft_log *l, uint64_t upto, uint64_t *index);
 
+/* The data of an entry of the Raft log that holds a piece of a proposal.
+ *
+ *   piece := flags bytes | flags length compressed-bytes          the second form needs format level 3 */
+
+void piece_compress(struct buf *piece); /* leaves the piece as it is if compression saves nothing */
+/* Returns the proposal's bytes, which may be in *scratch. A malformed piece has none, so its image is too short to apply. */
+struct bytes piece_content(struct bytes piece, struct buf *scratch);
+size_t piece_plain_bytes(struct bytes piece); /* the length before piece_compress */
+
 #endif

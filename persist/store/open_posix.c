@@ -3,7 +3,7 @@
 #include <errno.h>
 #include <unistd.h>
 
-#include "core/access_posix.h"
+#include "core/os_posix.h"
 #include "persist/store/aws.h"
 #include "persist/store/s3_request.h"
 

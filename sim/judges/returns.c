@@ -1,6 +1,6 @@
 #include "sim/judges/returns.h"
 
-#include "lattice/replication/drops.h"
+#include "lattice/replication/resets.h"
 #include "sim/judges/journal.h"
 
 static struct run *watched;

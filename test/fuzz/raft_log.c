@@ -2,7 +2,7 @@
  *
  * input  := record*
  * record := kind, length, payload */
-#include "persist/decided/piece.h"
+#include "persist/decided/raft_log.h"
 #include "persist/decided/raft_log_file.h"
 #include "sim/devices/disk.h"
 #include "test/fuzz/fuzz.h"

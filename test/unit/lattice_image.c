@@ -1,6 +1,5 @@
 /* An image that is written in slices, while the shard changes, is as good as one that is written at once in the end. */
 #include "lattice/replication/image.h"
-#include "lattice/replication/image_read.h"
 #include "test/unit/lattice_nodes.h"
 
 #define SLICE 5

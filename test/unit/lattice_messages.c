@@ -6,7 +6,7 @@
 
 #include "lattice/replication/conflicts.h"
 #include "test/unit/exchange.h"
-#include "lattice/access/ahead.h"
+#include "lattice/access/prefetch.h"
 #include "test/unit/lattice_nodes.h"
 #include "test/unit/notes.h"
 

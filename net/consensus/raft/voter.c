@@ -4,7 +4,7 @@
 #include "core/minmax.h"
 #include "lattice/values/hash.h"
 #include "net/consensus/raft/state.h"
-#include "persist/decided/piece.h"
+#include "persist/decided/raft_log.h"
 
 #define LOOK_MS 100 /* the interval between checks of the voter table */
 

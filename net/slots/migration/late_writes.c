@@ -1,6 +1,6 @@
 #include "net/slots/migration/late_writes.h"
 
-#include "lattice/cache/key_age.h"
+#include "lattice/cache/key_facts.h"
 #include "lattice/replication/reserved.h"
 #include "net/commands/rdb/values.h"
 #include "net/routing/transfer/key_transfer.h"
