@@ -32,7 +32,7 @@ RANK(LOCK_DECIDED_NODE)       /* net/node/node.c */
 RANK(LOCK_EVENTS_SWITCHING)   /* net/clients/events.c */
 RANK(LOCK_TRACKING_SWITCHING) /* net/clients/tracking.c */
 RANK(LOCK_ROOM_LOADING)       /* net/node/room_loading.c */
-RANK(LOCK_ROOM_SHEDDING)      /* net/node/room_shedding.c */
+RANK(LOCK_ROOM_SHEDDING)      /* net/node/room_loading.c */
 RANK(LOCK_DEFRAG)             /* net/node/defrag.c */
 RANK(LOCK_DROPPED_DATA_DIR)   /* net/node/dropped_data.c */
 
@@ -121,9 +121,9 @@ RANK(LOCK_ROOM_PINS)         /* net/node/room.c */
 RANK(LOCK_GROUP)             /* net/slots/destination.c */
 RANK(LOCK_GLOBAL_STATE)      /* net/slots/global_state.c */
 RANK(LOCK_SLOT_MAP)          /* net/routing/locating/slot_map.c */
-RANK(LOCK_SEEN_WRITES)       /* net/slots/seen_writes.c */
+RANK(LOCK_SEEN_WRITES)       /* net/slots/message_order.c */
 RANK(LOCK_REPLY_POSTS)       /* net/routing/forwarding/reply_posts.c */
-RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/forwarded_scripts.c */
+RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/node_request.c */
 RANK(LOCK_RAFT_BACKUP_ERROR) /* net/consensus/destination.c */
 RANK(LOCK_LEAF_ORDER)        /* net/leaf/order.c */
 RANK(LOCK_IMPORTER)          /* net/import/importer_posix.c */

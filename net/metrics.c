@@ -33,7 +33,7 @@
 #include "net/commands/engine/command.h"
 #include "net/node/defrag.h"
 #include "net/routing/locating/cross_slot.h"
-#include "net/slots/group_metrics.h"
+#include "net/slots/overview.h"
 #include "net/node/mesh.h"
 #include "net/options.h"
 #include "net/node/dropped_data.h"

@@ -10,7 +10,7 @@
 #include "net/clients/slowlog.h"
 #include "net/doctor/doctor.h"
 #include "net/doctor/health.h"
-#include "net/slots/group_metrics.h"
+#include "net/slots/overview.h"
 #include "net/http/json.h"
 #include "net/http/report.h"
 #include "net/leaf/copies/copies.h"

@@ -1,7 +1,9 @@
 #include "net/node/mesh.h"
 
+#include "core/log.h"
 #include "gossip/members/levels.h"
 #include "gossip/replication/grace.h"
+#include "net/node/record_file.h"
 
 struct node *node_of_frame(struct node *node, struct bytes frame) {
     return node->mesh && gossip_is_for_mesh(node->gossip, frame) ? node->mesh : node;
@@ -52,4 +54,22 @@ void node_gossip_stats(struct node *node, struct gossip_stats *out) {
     ADD(bundles_sent), ADD(bundles_received), ADD(bundles_dropped);
     ADD(posts_sent), ADD(posts_received), ADD(posts_late);
 #undef ADD
+}
+
+#define NAME "anneal-mesh"
+
+void mesh_file_read(struct node *node) {
+    struct buf table = {0};
+    if (!record_file_read(node, NAME, &table))
+        log_line(LOG_WARNING, "groups: " NAME " cannot be read, so this node finds other groups only through its peers and `join`");
+    if (table.len) gossip_recovered_empty(node->mesh->gossip, buf_bytes(&table));
+    buf_fini(&table);
+}
+
+enum status mesh_file_write(struct node *node) {
+    struct buf table = {0};
+    gossip_write_members(node->mesh->gossip, &table);
+    enum status status = record_file_write(node, NAME, buf_bytes(&table));
+    buf_fini(&table);
+    return status;
 }

@@ -14,7 +14,7 @@
 #include "lattice/access/readers.h"
 #include "lattice/replication/conflicts.h"
 #include "net/node/invalidations.h"
-#include "net/node/mesh_file.h"
+#include "net/node/mesh.h"
 #include "net/node/room_loading.h"
 #include "net/node/dropped_data.h"
 #include "net/node/tier/tier.h"

@@ -15,7 +15,6 @@
 #include "net/node/databases.h"
 #include "net/node/expire.h"
 #include "net/node/last_invalidation.h"
-#include "net/node/missed_entries.h"
 #include "net/node/room.h"
 #include "net/node/unconfirmed.h"
 
@@ -69,7 +68,7 @@ struct node {
     struct mem_total memory; /* of all shards */
     _Atomic uint64_t beside_bytes; /* the part of it that decided keys take, or a leaf's tables */
     _Atomic uint64_t idle_bytes;   /* and the part of idle times (clients/key_uses.h) */
-    _Atomic uint64_t staged_bytes; /* of keys that are arriving (routing/transfer/key_stage.h) */
+    _Atomic uint64_t staged_bytes; /* of keys that are arriving (routing/transfer/key_transfer.h) */
     _Atomic uint64_t copy_index_bytes; /* routing/invalidation/copy_index.h */
     struct room room;
     struct unconfirmed unconfirmed;

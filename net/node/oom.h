@@ -22,7 +22,7 @@ struct oom {
     uint64_t floor_bytes; /* tests lower it */
     _Atomic int64_t patience_us;
     atomic_bool deletes;          /* evict-everywhere */
-    atomic_bool sheds;            /* evict-everywhere was not explicitly set to no (room_shedding.h) */
+    atomic_bool sheds;            /* evict-everywhere was not explicitly set to no (room_loading.h) */
     atomic_bool has_unconfirmed;  /* the last search after the patience has found own values that wait for a peer */
     atomic_bool is_crowded;       /* see oom_is_crowded */
     _Atomic uint64_t residue;     /* the last estimate of oom_watch_residue */
@@ -67,5 +67,26 @@ void oom_end(struct oom *s);
 /* False while resets take the node too far beyond its limit. */
 bool oom_limit_resets(struct node *node, uint64_t most);
 bool oom_resets_are_overdue(const struct node *node); /* resets have blocked writes for too long to keep waiting */
+
+/* A key that alone fills maxmemory is evicted first, since evicting all other keys would not help.
+ *
+ * An oversized key stays while a client reads it, or until a larger peer has confirmed it. Its memory then evicts no other
+ * key, and writes wait, for the node's patience at most (oom.h). If the policy exempts the key, writes are refused until it is deleted.
+ *
+ * Threads: any, with no shard locked. */
+
+/* Part of a node's room. Starts as {0}. */
+struct oversized {
+    _Atomic uint64_t staying_bytes;
+    atomic_bool is_exempt;
+    _Atomic int64_t since_us;        /* since when an oversized key has been kept; 0: there is none */
+    _Atomic int64_t again_us;        /* the earliest time of the next search */
+    _Atomic uint64_t searched_bytes; /* a search starts earlier if the large shards differ much from this size */
+    _Atomic int64_t resets_us;       /* until then, the counter resets left by an oversized key evict no other key */
+    _Atomic int64_t warns_us;
+};
+
+/* Call it before other keys are evicted. True: the node has less to evict now. */
+bool oversized_evict(struct node *node);
 
 #endif

@@ -25,9 +25,8 @@
 #include "core/sorted.h"
 #include "lattice/cache/heat.h"
 #include "lattice/shard.h"
-#include "net/node/room_shedding.h"
+#include "net/node/room_loading.h"
 #include "net/node/oom.h"
-#include "net/node/oversized.h"
 #include "persist/replay.h"
 
 /* In the order of the choices of maxmemory-policy. */

@@ -14,7 +14,7 @@
 #include "net/routing/forwarding/forward_call.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/group.h"
-#include "net/slots/seen_writes.h"
+#include "net/slots/message_order.h"
 
 #define TIMEOUT_US 3000000 /* applies when a group seems up, but no node accepts the stream */
 

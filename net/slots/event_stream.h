@@ -2,7 +2,7 @@
  *
  * The nodes of a group apply writes in different orders, and name their events differently. But they agree on dots. So each node keeps a
  * backlog of its events, with the counters of the shard's version vector that each has raised. A downstream gets these counters as its
- * cursor (net/routing/invalidation/event_cursor.h), and shows it to its next serving node. That node sends the events which the cursor does not cover.
+ * cursor (net/routing/invalidation/event_backlog.h), and shows it to its next serving node. That node sends the events which the cursor does not cover.
  *
  * All events of one delta have the same counters. So they are repeated if the cursor covers only a part of that delta.
  * Cursors need format level 3. */

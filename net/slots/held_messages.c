@@ -9,7 +9,7 @@
 #include "net/clients/pubsub.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/forwarding/route.h"
-#include "net/slots/seen_writes.h"
+#include "net/slots/message_order.h"
 
 #define HELD_BYTES_MAX (8U << 20) /* beyond it, messages are delivered early */
 

@@ -11,7 +11,6 @@
 #include "net/clients/profile.h"
 #include "net/node/mailbox.h"
 #include "net/node/node.h"
-#include "net/slots/capacity.h"
 #include "net/slots/claims.h"
 
 #define ANNOUNCEMENT_QUITS 4U
@@ -36,6 +35,27 @@ enum announcement_flag {
     ANNOUNCEMENT_SAVING = 1 << 20,   /* the node is writing the checkpoint that starts its temporary write-ahead log */
     ANNOUNCEMENT_SETTLED = 1 << 21,  /* the node needs no migration tombstones (migration/returns.c) */
 };
+
+/* How much data a node has and can hold. From format level 3 on, its announcement says so (roster.h).
+ *
+ *   capacity := maxmemory ssd decided bytes evicts count (slot bytes)*        packed as core/pack.h says */
+
+#define HEAVY_SLOTS_MAX 16U
+
+struct capacity {
+    uint64_t maxmemory; /* 0: no limit */
+    uint64_t ssd_bytes; /* ssd-max-size */
+    uint64_t decided_bytes;
+    uint64_t bytes; /* size of the merged keys, in memory and on the SSD */
+    bool evicts;    /* the node's policy allows eviction */
+    size_t heavy_count;
+    struct heavy_slot {
+        unsigned slot;
+        uint64_t bytes;
+    } heavy[HEAVY_SLOTS_MAX]; /* see migration/migrator.c */
+};
+
+struct capacity capacity_of(struct node *node); /* without heavy slots */
 
 struct announcement {
     unsigned flags;

@@ -3,7 +3,7 @@
 #include "core/locks.h"
 #include "core/sorted.h"
 #include "lattice/values/hash.h"
-#include "net/routing/serving/forwarded_scripts.h"
+#include "net/routing/serving/node_request.h"
 #include "net/slots/group.h"
 #include "net/slots/relayed_writes.h"
 

@@ -14,7 +14,7 @@
 #include "net/slots/global_state.h"
 #include "net/slots/relayed_writes.h"
 #include "net/slots/runners.h"
-#include "net/slots/seen_writes.h"
+#include "net/slots/message_order.h"
 
 #define IDLE_MS 100
 #define TOKEN_MS 1000   /* the wait for the token of a GOODBYE, also if its node is unreachable */
@@ -164,7 +164,7 @@ static void tell_token(struct serving *g, struct downstream *peer) {
 
 static bool is_own(const struct serving *g, const struct downstream *peer) { return peer->origin == g->host->run_id[0]; }
 
-/* True while writes are missing that the downstream's clients know of (seen_writes.h). The downstream decides when to give up. */
+/* True while writes are missing that the downstream's clients know of (message_order.h). The downstream decides when to give up. */
 static bool is_behind(struct serving *g, struct downstream *peer) {
     struct gossip *gossip = g->host->node->gossip;
     const struct await *all = (const void *)served(peer)->awaits.data;

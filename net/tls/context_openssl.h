@@ -19,4 +19,9 @@ int64_t tls_context_ca_expires_s(SSL_CTX *context);
 /* Why clients that accept the old certificate would refuse the renewed one, such as "has expired"; else NULL. */
 const char *tls_context_why_worse(SSL_CTX *renewed, SSL_CTX *old, int64_t now_s);
 
+/* The files that the TLS options name. Any thread. */
+
+/* A hash of the contents of certificate, key and authorities. Timestamps would miss `cp -p`, and change at each chown. */
+uint64_t tls_files_hash(const struct config *config);
+
 #endif

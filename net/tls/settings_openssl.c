@@ -16,7 +16,6 @@
 #include "net/clients/host.h"
 #include "net/options.h"
 #include "net/tls/context_openssl.h"
-#include "net/tls/files_posix.h"
 
 #define FIRST_OPTION OPTION_TLS_CERT_FILE
 #define LAST_OPTION OPTION_TLS_SESSION_CACHE_TIMEOUT

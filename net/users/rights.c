@@ -4,8 +4,8 @@
 
 #include <ctype.h>
 
+#include "core/mem.h"
 #include "core/text.h"
-#include "net/users/absent.h"
 
 const char RULE_SYNTAX[] = "Syntax error";
 static const char UNKNOWN[] = "Unknown command or category name in ACL";
@@ -23,6 +23,81 @@ bool rights_has_space(struct bytes rule) {
 /* True for the name "config|get" and the family "config". */
 static bool is_below(struct bytes name, struct bytes family) {
     return name.len > family.len && name.data[family.len] == '|' && memcmp(name.data, family.data, family.len) == 0;
+}
+
+static bool is_prefix(struct bytes text) {
+    for (size_t i = 0; i + 1 < text.len; i++)
+        if (strchr("*?[\\", text.data[i])) return false;
+    return text.len && text.data[text.len - 1] == '*';
+}
+
+static void append(struct patterns *p, struct bytes text, unsigned may) {
+    uint8_t *copy = mem_alloc(text.len + 1);
+    if (text.len) memcpy(copy, text.data, text.len);
+    if (!(p->count & (p->count - 1))) p->at = mem_realloc(p->at, (p->count ? 2 * p->count : 1) * sizeof *p->at);
+    p->at[p->count++] = (struct pattern){bytes_of(copy, text.len), may, is_prefix(text)};
+}
+
+static struct pattern *find(const struct patterns *p, struct bytes text) {
+    for (size_t i = 0; i < p->count; i++)
+        if (bytes_equal(p->at[i].text, text)) return &p->at[i];
+    return NULL;
+}
+
+/* An existing pattern gains the rights in `may`. */
+static void patterns_add(struct patterns *p, struct bytes text, unsigned may) {
+    struct pattern *same = find(p, text);
+    if (same)
+        same->may |= may;
+    else
+        append(p, text, may);
+}
+
+bool patterns_have(const struct patterns *p, struct bytes text, unsigned need) {
+    const struct pattern *same = find(p, text);
+    return p->all || (same && !(need & ~same->may));
+}
+
+static void patterns_reset(struct patterns *p, bool all) {
+    for (size_t i = 0; i < p->count; i++) mem_free((void *)p->at[i].text.data);
+    mem_free(p->at);
+    *p = (struct patterns){.all = all};
+}
+
+static void patterns_copy(struct patterns *to, const struct patterns *from) {
+    patterns_reset(to, from->all);
+    for (size_t i = 0; i < from->count; i++) append(to, from->at[i].text, from->at[i].may);
+}
+
+/* True if `wide` surely matches all names that `narrow` matches. */
+static bool covers(const struct pattern *wide, const struct pattern *narrow) {
+    size_t len = wide->text.len - 1;
+    return bytes_equal(wide->text, narrow->text) ||
+           (wide->is_prefix && narrow->text.len >= len && memcmp(narrow->text.data, wide->text.data, len) == 0);
+}
+
+/* Adds the patterns of `from` that one of `other` covers. Reading by one pattern and writing by another do not add up to both, since a
+ * command that needs both needs them of one pattern. */
+static void add_covered(struct patterns *out, const struct patterns *from, const struct patterns *other) {
+    for (size_t i = 0; i < from->count; i++) {
+        unsigned best = 0;
+        for (size_t j = 0; j < other->count; j++) {
+            unsigned both = from->at[i].may & other->at[j].may;
+            if (both && (!best || both == MAY_ALL) && covers(&other->at[j], &from->at[i])) best = both;
+        }
+        if (best && (best == MAY_ALL || !find(out, from->at[i].text))) patterns_add(out, from->at[i].text, best);
+    }
+}
+
+/* Makes *out allow only what both allow. It may allow less: of "a*b" and "ab*" nothing is left. */
+static void patterns_intersect(struct patterns *out, const struct patterns *a, const struct patterns *b) {
+    if (a->all || b->all) {
+        patterns_copy(out, a->all ? b : a);
+        return;
+    }
+    patterns_reset(out, false);
+    add_covered(out, a, b);
+    add_covered(out, b, a);
 }
 
 void rights_fini(struct rights *r) {
@@ -316,4 +391,26 @@ void rights_intersect(struct rights *out, const struct rights *a, const struct r
     out->lists_databases = a->lists_databases || b->lists_databases;
     for (unsigned i = 0; out->lists_databases && i < RIGHTS_DATABASES; i++)
         out->databases[i / 64] |= (uint64_t)(rights_have_database(a, i) && rights_have_database(b, i)) << i % 64;
+}
+
+/* ------------------------------------------------------------------ absent */
+
+static const char PATTERNS[] =
+    /* Redis */
+    "@array arcount ardel ardelrange arget argetrange argrep arinfo arinsert arlastitems arlen armget armset arnext arop arring "
+    "arscan arseek arset cluster|migration cluster|slot-stats cluster|syncslots debug|?* host: hotkeys hotkeys|?* pfdebug pfselftest "
+    "post restore-asking sflush stralgo stralgo|lcs trimslots xidmprecord vadd vcard vdim vemb vgetattr vinfo vismember vlinks "
+    "vrandmember vrange vrem vsetattr vsim "
+    /* Valkey */
+    "client|import-source clusterscan cluster|cancelslotmigrations cluster|flushslot cluster|getslotmigrations "
+    "cluster|migrateslots commandlog commandlog|?* script|show "
+    /* KeyDB */
+    "expiremember expirememberat pexpirememberat lfence replping rreplay "
+    /* Modules, whose commands have a dot, as in json.get */
+    "?*.?* @bloom @cms @cuckoo @json @search @tdigest @timeseries @topk ";
+
+bool absent_has(struct bytes name) {
+    for (struct bytes rest = bytes_str(PATTERNS), pattern; (pattern = bytes_take_word(&rest)).len;)
+        if (glob_match(pattern, name, true)) return true;
+    return false;
 }

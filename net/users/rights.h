@@ -3,10 +3,40 @@
 #ifndef ANNEAL_NET_USERS_RIGHTS_H
 #define ANNEAL_NET_USERS_RIGHTS_H
 
+#include "core/glob.h"
 #include "net/users/catalog.h"
-#include "net/users/patterns.h"
 
 #define RIGHTS_DATABASES 128U /* no node has more */
+
+/* A list of patterns for keys or channels, each with what it allows. Starts as {0}. */
+
+enum may { MAY_READ = 1, MAY_WRITE = 2, MAY_ALL = 3 };
+
+struct pattern {
+    struct bytes text;
+    unsigned may;
+    bool is_prefix; /* plain characters and then a star, as most patterns are */
+};
+
+struct patterns {
+    bool all; /* "allkeys": the list is empty then */
+    size_t count;
+    struct pattern *at;
+};
+
+/* True if one pattern matches the name and allows all of `need`, which may be 0. */
+static inline bool patterns_allow(const struct patterns *p, struct bytes name, unsigned need) {
+    for (size_t i = 0; i < p->count; i++) {
+        const struct pattern *one = &p->at[i];
+        size_t len = one->text.len - 1;
+        if (need & ~one->may) continue;
+        if (one->is_prefix ? name.len >= len && (!len || !memcmp(name.data, one->text.data, len)) : glob_match(one->text, name, false))
+            return true;
+    }
+    return p->all;
+}
+/* True if the list has this very pattern, with all of `need`. */
+bool patterns_have(const struct patterns *p, struct bytes text, unsigned need);
 
 struct rights {
     uint64_t commands[CATALOG_MAX / 64];
@@ -44,5 +74,9 @@ bool rights_have_all(const struct rights *r);
 
 extern const char RULE_SYNTAX[];
 bool rights_has_space(struct bytes rule); /* also true for a NUL byte; either would break the rule's line */
+
+/* Commands and categories that Redis, Valkey, KeyDB or their modules have, and this server lacks. ACL rules and rename-command may name
+ * them, without effect. Other unknown names stay errors, since a mistyped "-flushal" would leave FLUSHALL allowed. */
+bool absent_has(struct bytes name); /* "pfdebug", "script|show" or "@json" */
 
 #endif

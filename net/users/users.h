@@ -6,10 +6,19 @@
 
 #include <pthread.h>
 
-#include "net/users/bucket.h"
 #include "net/users/user.h"
 
 #define USER_DEFAULT "default"
+
+/* A token bucket that holds the tokens of one second. It is one number, the time at which it will be full again (the generic cell rate
+ * algorithm), so threads share it without a lock. Starts as {0}, which is full. `rate` is in tokens a second, and above 0. */
+
+struct token_bucket {
+    _Atomic int64_t full_ns;
+};
+
+/* Takes tokens even if the bucket is empty. The debt must be paid before token_bucket_wait_us returns 0 again. */
+void token_bucket_charge(struct token_bucket *b, int64_t rate, uint64_t tokens, int64_t now_us);
 
 struct account {
     struct user *_Atomic user; /* only for comparison: users_user returns a reference */

@@ -1,7 +1,7 @@
 /* ANNEAL GROUPS, REBALANCE and DRAIN. The latter two only write a plan (net/slots/claims.h), which the groups then follow by themselves. */
 #include "core/log.h"
 #include "net/clients/session.h"
-#include "net/commands/admin/survey.h"
+#include "net/commands/admin/shards.h"
 #include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/slots/group.h"

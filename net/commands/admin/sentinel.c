@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "net/clients/session.h"
-#include "net/commands/admin/survey.h"
+#include "net/commands/admin/shards.h"
 #include "net/options.h"
 
 static bool is_known(const struct call *call, struct bytes wanted) {

@@ -16,4 +16,9 @@ enum verdict invalidating_prepare(struct call *call, const struct description *d
 /* True if the call reads the index of a tag. It must not take an evicted one for empty, or its client would delete no entry. */
 bool invalidating_reads_tags(const struct call *call);
 
+/* Distinguishes writes that may be a logout or an invalidation from those that store or extend a value. */
+
+int64_t call_expiry_ms(const struct call *call); /* found by the row's `removes`. EXPIRY_NEVER: no expiry, or an invalid one */
+bool call_removes(const struct call *call, const struct key_use *use); /* true if the call removes the key or a part of it */
+
 #endif

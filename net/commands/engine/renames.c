@@ -8,7 +8,7 @@
 #include "net/clients/session.h"
 #include "net/options.h"
 #include "net/routing/routing.h"
-#include "net/users/absent.h"
+#include "net/users/rights.h"
 
 struct renames {
     struct buf packed;

@@ -6,7 +6,6 @@
 #ifndef ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 #define ANNEAL_NET_CONSENSUS_RULE_CHANGE_KEYS_H
 
-#include "net/routing/transfer/key_filter.h"
 #include "net/routing/transfer/key_walk.h"
 #include "net/routing/transfer/key_writer.h"
 #include "net/routing/locating/rule.h"

@@ -10,7 +10,7 @@
 #include "net/commands/engine/touching.h"
 #include "net/routing/forwarding/forward.h"
 #include "net/routing/transfer/key_hold.h"
-#include "net/routing/transfer/key_stage.h"
+#include "net/routing/transfer/key_transfer.h"
 #include "net/routing/locating/locate.h"
 
 #define READ_BYTES (256U << 10)

@@ -2,7 +2,7 @@
  * from format level 3 on. The client's node has checked the user's rights.
  *
  *   READ    key database flags patience-ms           reserves the source; replies with records (key_transfer.h) and a byte: 1 if more follow
- *   WRITE   key database flags patience-ms records   reserves the target; writes it once it has all records (key_stage.h)
+ *   WRITE   key database flags patience-ms records   reserves the target; writes it once it has all records (key_transfer.h)
  *   AWAIT   1 timeout-ms                             WAIT, unless no peer is up
  *   DELETE  key database flags patience-ms           deletes and releases the source
  *   UNDO    key database flags patience-ms           deletes and releases the target

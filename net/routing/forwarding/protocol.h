@@ -40,7 +40,7 @@
  *   REPLY_PIECE   piece                the `bytes` of a REPLY with REPLY_IN_PIECES. They may precede or follow it
  * And between groups, for the order of messages (net/slots/message_order.h):
  *   WROTE         token                from the serving end: covers the writes whose replies follow
- *   AWAIT         id token             asks for REACHED. With HELLO, it delays WELCOME instead (net/slots/seen_writes.h)
+ *   AWAIT         id token             asks for REACHED. With HELLO, it delays WELCOME instead (net/slots/message_order.h)
  *   BEHIND                             a heartbeat of the serving end during that delay
  *   REACHED       id                   the serving node has the token's writes, and has sent their STALE
  *   UNREACHABLE   id                   it reaches no node that has them
@@ -50,7 +50,7 @@
  * reply. `address` is the client's if MONITOR runs, else empty; `noloop` is tracking_noloop. The serving end also sends:
  *   CHANGED_BY    noloop database key  CHANGED, by a client with NOLOOP
  *   EXPIRED       time database key    the event `expired` (expiry_events.h)
- *   CURSOR        cursor               the writes of a group whose events were sent (event_cursor.h)
+ *   CURSOR        cursor               the writes of a group whose events were sent (event_backlog.h)
  *   BUSY          kind messages        a slow script holds the leader's thread; kind: `enum busy`. Requests that follow so many messages
  *                                      are dropped until BUSY_SEEN, and the forwarding end answers them with the error BUSY
  *   KILLED        session number       the request's script was killed. The reply follows, unless the stream is lost

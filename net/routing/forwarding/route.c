@@ -12,7 +12,7 @@
 #include "net/options.h"
 #include "net/reply.h"
 #include "net/routing/invalidation/copy_streams.h"
-#include "net/routing/invalidation/event_cursor.h"
+#include "net/routing/invalidation/event_backlog.h"
 #include "net/routing/invalidation/expiry_events.h"
 #include "net/routing/forwarding/message_queue.h"
 #include "net/routing/forwarding/pieces.h"

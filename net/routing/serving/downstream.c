@@ -4,7 +4,7 @@
 #include "core/minmax.h"
 #include "net/routing/forwarding/pieces.h"
 #include "net/routing/invalidation/copy_streams.h"
-#include "net/routing/serving/forwarded_scripts.h"
+#include "net/routing/serving/node_request.h"
 
 #define NOTICE_BYTES_MAX (256U << 20)
 #define NOTICE_BYTES_MIN (4U << 20)

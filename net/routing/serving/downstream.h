@@ -8,7 +8,7 @@
 
 #include "net/node/mailbox.h"
 #include "net/routing/forwarding/forward.h"
-#include "net/routing/invalidation/event_cursor.h"
+#include "net/routing/invalidation/event_backlog.h"
 #include "persist/decided/raft_log.h"
 
 /* SEALED: the HELLO waits for a Raft commit. LEAVING: new requests are ignored. LEFT: GOODBYE was sent, or the stream has closed. */

@@ -49,4 +49,14 @@ struct node_command {
 /* Takes the first of a request's commands. False: it is malformed. The caller frees out->many in both cases. */
 bool node_command_take(struct bytes *commands, struct node_command *out);
 
+/* The scripts that a stream has brought since its last FORGET (protocol.h). Requests that wait for another thread keep a reference, so that
+ * a later FORGET does not take their scripts. NULL is an empty set.
+ *
+ * Threads: any. */
+
+struct forwarded_scripts;
+void forwarded_scripts_add(struct forwarded_scripts **all, struct bytes text);
+struct forwarded_scripts *forwarded_scripts_keep(struct forwarded_scripts *all);
+void forwarded_scripts_drop(struct forwarded_scripts **all);
+
 #endif

@@ -17,6 +17,7 @@
 #ifndef ANNEAL_NET_ROUTING_TRANSFER_KEY_TRANSFER_H
 #define ANNEAL_NET_ROUTING_TRANSFER_KEY_TRANSFER_H
 
+#include "core/fifo.h"
 #include "core/pack.h"
 #include "lattice/cache/note.h"
 #include "lattice/cache/revoked.h"
@@ -67,5 +68,21 @@ bool key_transfer_write(struct call *call, struct place *to, const struct key_tr
 /* Read and write a key's expiry, note and consumer groups, for a copy within one node. Call key_transfer_fini afterwards. */
 void key_transfer_read_attributes(const struct rdb_key *key, struct key_transfer *out);
 void key_transfer_write_attributes(const struct call *call, const struct place *to, const struct key_transfer *t, bool with_expiry);
+
+/* Holds the records of one transferred key (key_transfer.h) until all have come, so that a failed transfer has not touched its target.
+ * They count in used_memory with about the size that the key will have. So eviction or OOM comes before the first record is written. */
+
+/* Starts as {0}. */
+struct key_stage {
+    struct fifo records;
+    bool is_whole;
+    uint64_t key_bytes;      /* an estimate; 0 for a key in one record */
+    uint64_t bytes, counted; /* the size of the records, and the amount added to used_memory */
+};
+
+bool key_stage_add(struct key_stage *s, struct node *node, struct bytes records) MUST_CHECK; /* false: they are malformed */
+void key_stage_peek(const struct key_stage *s, struct key_transfer *out);                    /* the first record, which must exist */
+void key_stage_pop(struct key_stage *s, struct node *node);
+void key_stage_fini(struct key_stage *s, struct node *node);
 
 #endif

@@ -5,6 +5,7 @@
 #ifndef ANNEAL_NET_ROUTING_TRANSFER_KEY_WALK_H
 #define ANNEAL_NET_ROUTING_TRANSFER_KEY_WALK_H
 
+#include "net/node/name_scan.h"
 #include "net/node/node.h"
 #include "net/routing/transfer/key_slices.h"
 
@@ -12,6 +13,24 @@
 struct fetch_history {
     uint64_t keys, largest_bytes;
 };
+
+/* Finds the evicted keys that a walk (key_walk.h) does not want, by asking peers for their names. The walk then need not fetch their values.
+ * The filter runs a little ahead of a walk over all shards, so that small shards share a round trip.
+ * Where all nodes evict, most ghosts are of keys that no member has any more. These are unwanted too.
+ *
+ * Threads: one at a time, with no shard locked. */
+
+/* Starts as {0}. */
+struct key_filter {
+    struct name_scan scan;
+    struct sorted unwanted; /* hashes */
+    struct mem_account account;
+};
+void key_filter_fini(struct key_filter *f, struct node *node);
+
+typedef bool key_test(const void *arg, struct bytes stored_name);
+enum key_filter_step { KEY_FILTER_MORE, KEY_FILTER_WAIT, KEY_FILTER_DONE /* the walk may begin with `shard` */ };
+enum key_filter_step key_filter_step(struct key_filter *f, struct node *node, uint32_t shard, key_test *wants, const void *arg);
 
 /* The caller sets the fields up to is_optional, and may pass on the history of the last shard. The others start as 0. */
 struct key_walk {

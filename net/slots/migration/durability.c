@@ -3,7 +3,7 @@
  * A node with checkpoints alone keeps a temporary log (persist/disk/temporary_log.h) while slots migrate. The slot map is a key in the shard
  * node->code.shard. */
 #include "core/log.h"
-#include "net/node/mesh_file.h"
+#include "net/node/mesh.h"
 #include "net/options.h"
 #include "net/slots/migration/state.h"
 #include "net/slots/plan.h"
