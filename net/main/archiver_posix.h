@@ -27,6 +27,6 @@ void archiver_follow_options(struct archiver *r);
 bool archiver_open_stores(const struct host *h, struct waker waker, const struct archiver_folders *folders, struct store *home,
                           struct archive_source *source, struct buf *error);
 bool archiver_read_keys(const struct host *h, const char *cluster, struct keyring *keys, struct buf *error);
-bool archiver_check(const struct config *config, struct buf *error); /* for check_posix.h */
+bool archiver_check(const struct config *config, struct buf *error); /* for check_config */
 
 #endif

@@ -1,6 +1,6 @@
 /* Each part of a start has a check, which runs that part's own code for reading options and files. This file adds the errors that a
  * start gets from the kernel: a path that cannot be written, and a port that two options share. */
-#include "net/main/check_posix.h"
+#include "net/main/start_posix.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -18,11 +18,6 @@
 #include "net/clients/user_files.h"
 #include "net/leaf/driver_posix.h"
 #include "net/main/archiver_posix.h"
-#include "net/main/from_redis_posix.h"
-#include "net/main/leaf_posix.h"
-#include "net/main/listeners_posix.h"
-#include "net/main/peering_posix.h"
-#include "net/main/ssd_posix.h"
 #include "net/tls/client_openssl.h"
 #include "net/tls/context_openssl.h"
 #include "net/tls/tls.h"

@@ -1,4 +1,4 @@
-#include "net/main/consensus_posix.h"
+#include "net/main/start_posix.h"
 
 #include "core/log.h"
 #include "core/thread_posix.h"

@@ -1,5 +1,5 @@
 /* Operators remove the dump once it is loaded, and the options that have no effect. A marker file in dir outlasts both. */
-#include "net/main/from_redis_posix.h"
+#include "net/main/start_posix.h"
 
 #include <assert.h>
 #include <sys/stat.h>

@@ -1,4 +1,4 @@
-#include "net/main/leaf_posix.h"
+#include "net/main/start_posix.h"
 
 #include <unistd.h>
 

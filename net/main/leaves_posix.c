@@ -1,4 +1,4 @@
-#include "net/main/leaves_posix.h"
+#include "net/main/start_posix.h"
 
 #include "core/thread_posix.h"
 #include "net/leaf/member/leaves.h"

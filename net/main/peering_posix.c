@@ -1,4 +1,4 @@
-#include "net/main/peering_posix.h"
+#include "net/main/start_posix.h"
 
 #include <stdio.h>
 

@@ -1,4 +1,4 @@
-#include "net/main/reload_posix.h"
+#include "net/main/start_posix.h"
 
 #include <signal.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-#include "net/main/slots_posix.h"
+#include "net/main/start_posix.h"
 
 #include "core/thread_posix.h"
 #include "net/server/clients.h"

@@ -1,4 +1,4 @@
-#include "net/main/ssd_posix.h"
+#include "net/main/start_posix.h"
 
 #include <errno.h>
 #include <semaphore.h>

@@ -1,4 +1,4 @@
-#include "net/main/status_posix.h"
+#include "net/main/start_posix.h"
 
 #include "core/daemon_posix.h"
 #include "core/thread_posix.h"

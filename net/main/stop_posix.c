@@ -9,7 +9,7 @@
  *    store lacks writes counts only the peers that stay: those without a disk tell each other when they begin to stop.
  *
  * A further SIGINT ends the waiting, as in Redis. A further SIGTERM does not, since supervisors repeat it, or send it after SHUTDOWN. */
-#include "net/main/stop_posix.h"
+#include "net/main/start_posix.h"
 
 #include <signal.h>
 #include <sys/signalfd.h>
