@@ -10,7 +10,7 @@
 #include "lattice/cache/lacked.h"
 #include "lattice/access/loans.h"
 #include "lattice/merging/merging.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/image.h"
 #include "persist/crc32c.h"
 #include "persist/replay_long.h"

@@ -10,7 +10,7 @@
 #include "core/mem.h"
 #include "core/minmax.h"
 #include "lattice/merging/merging.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/image.h"
 
 #define PART_BYTES (1U << 20)

@@ -31,7 +31,7 @@ void mismatch_tick(struct gossip *g);
 uint64_t mismatch_flags(struct gossip *g);              /* the flags for this node's sender info */
 bool mismatch_explains_silence(const struct gossip *g); /* the log file explains why an address may not answer */
 
-/* Options that should be equal on all nodes (mismatch.c). */
+/* Options that should be equal on all nodes. */
 
 struct settings {
     struct setting at[GOSSIP_SETTINGS_MAX];

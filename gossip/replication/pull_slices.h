@@ -4,7 +4,7 @@
 
 #include "gossip/replication/replication.h"
 #include "lattice/merging/merging.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 
 enum { ANSWER_NEEDS_CELLS, ANSWER_FOLLOWS, ANSWER_NEEDS_FINER, ANSWER_PIECE, ANSWER_FORMS };
 

@@ -14,7 +14,7 @@ struct gossip;
 /* The caller sets `hash`, `id` and `shard`, zeroes the other fields, and frees `name`. */
 struct key_name {
     uint64_t hash;
-    uint64_t id; /* for key_names.h */
+    uint64_t id; /* for the cache of names */
     uint32_t shard;
     enum key_type type; /* KEY_NONE: no member has named the key */
     bool needs_value;   /* a member may have the key but not its name, as when it is on an SSD */

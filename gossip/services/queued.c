@@ -1,4 +1,4 @@
-#include "gossip/services/queued.h"
+#include "gossip/services/services.h"
 
 #include "gossip/replication/prefixes.h"
 #include "gossip/services/far_values.h"

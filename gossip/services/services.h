@@ -5,7 +5,6 @@
 #include "gossip/replication/replication.h"
 #include "gossip/services/express.h"
 #include "gossip/services/streams.h"
-#include "gossip/services/queued.h"
 #include "gossip/services/requests.h"
 
 struct member_services {
@@ -131,6 +130,15 @@ struct handover {
     struct gossip_handover found;
 };
 
+/* Adds up the queues of gossip, for core/queues.h. */
+
+struct queue_counts {
+    uint64_t counted[QUEUE_KIND_COUNT];
+    int64_t next_us;
+};
+
+void queued_tick(struct gossip *g);
+
 struct services {
     struct awaited awaited;
     struct posts posts;
@@ -172,7 +180,7 @@ struct services {
         atomic_bool has_polls;
         uint64_t number;
         struct fifo answers; /* name_answers.c */
-        struct fifo caches;  /* key_names.c: those that no command has, oldest first; the lock of `polls` guards them */
+        struct fifo caches;  /* caches of names that no command has, oldest first; the lock of `polls` guards them */
         _Atomic uint64_t cache_count, cached_bytes;
     } key_names;
     struct requests inquiries;   /* inquiries.c; guarded like `censuses` */
@@ -262,7 +270,7 @@ void touched_init(struct gossip *g);
 void touched_free(struct gossip *g);
 message_reader touched_read;
 
-/* key_names.c, name_answers.c, key_names.c: the names of evicted keys. */
+/* key_names.c, name_answers.c: the names of evicted keys. */
 void key_names_init(struct gossip *g);
 void key_names_free(struct gossip *g);
 int64_t key_names_tick(struct gossip *g);

@@ -227,4 +227,13 @@ struct shard_observer {
 /* NULL unregisters the observer, which must live until then. FLUSHALL and shard_reset are not reported. */
 void shard_observe_changes(struct shard *shard, const struct shard_observer *observer);
 
+/* Estimates about the TTLs of a database, for INFO keyspace. They come from samples, so writes pay nothing for them.
+ *
+ * Threads: hold the shard's lock. */
+
+/* The mean TTL of up to `samples` keys, in milliseconds. 0: none was found. */
+double shard_mean_ttl(const struct shard *shard, unsigned database, size_t samples, int64_t now_ms);
+/* Counts the hashes in which a field has a TTL. Exact for a few of them, and in a shard with only database 0. */
+uint64_t shard_timed_hashes(const struct shard *shard, unsigned database);
+
 #endif

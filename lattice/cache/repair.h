@@ -9,7 +9,7 @@
  * An evicted key waits until it is whole here. In the last two cases, lacked_may_be_new keeps it from being removed meanwhile.
  *
  * A merge only notes the keys, since it also runs where nothing may be written, as in the inspector. repair_lifetimes writes.
- * It also evicts remainders (remainders.h), removes stray consumers (repair.h) and revives keys (revival.h).
+ * It also evicts remainders (remainders.h), removes stray consumers and revives keys (revival.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_MEND_H

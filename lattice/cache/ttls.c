@@ -1,4 +1,4 @@
-#include "lattice/cache/ttls.h"
+#include "lattice/cache/features.h"
 
 #include "core/minmax.h"
 #include "lattice/cache/evicted_keys.h"

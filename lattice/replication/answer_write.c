@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "core/order.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/lean.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"

@@ -1,7 +1,7 @@
 /* Compares two copies of a shard when the log no longer has all missing writes. Each node has a sum of hashes for each cell
  * of the hash space, and only cells whose sums differ are sent. README.md ("Catching up") has the rules. */
 
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/units.h"
 
 bool shard_flushed_since(const struct shard *shard, const struct vclock *since) {

@@ -3,7 +3,7 @@
  * A part is left out of an answer if its sums are equal. The asker then drops the writes that it got after its summary. So a write that
  * came after the beginning must not count as equal: it spoils the sum of its part. The sender names all elements that were written after
  * its own beginning, as in any answer in pieces. */
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/units.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/ranges.h"

@@ -10,7 +10,7 @@
 #include <stdlib.h>
 
 #include "core/pack.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/units.h"
 
 #define SLICE_BYTES (1U << 20)

@@ -111,7 +111,7 @@ uint64_t shard_expiring_count(const struct shard *shard); /* keys with a time to
 struct database_counts {
     uint64_t keys, expiring;
 };
-struct database_ttls { /* estimates: cache/ttls.h */
+struct database_ttls { /* estimates: cache/features.h */
     uint64_t mean_ms, timed_hashes;
 };
 struct database_counts shard_database_counts(const struct shard *shard, unsigned database); /* with evicted keys; needs no lock */
@@ -210,5 +210,13 @@ uint64_t shard_lock_count(const struct shard *shard);
 #else
 static inline uint64_t shard_lock_count(const struct shard *shard) { return (void)shard, 0; }
 #endif
+
+/* Reads all concurrent values of a string or a field, for hidden keys that choose among them by a rule of their own.
+ *
+ * Threads: hold the shard's lock. The bytes are valid until the shard changes. */
+
+/* `index` counts from 0. False: there are fewer siblings. */
+bool key_string_sibling(const struct key *key, uint32_t index, struct bytes *out);
+bool field_sibling(const struct field *field, uint32_t index, struct bytes *out);
 
 #endif

@@ -1,4 +1,4 @@
-#include "lattice/storage/siblings.h"
+#include "lattice/storage/keys.h"
 
 #include "lattice/storage/forms.h"
 

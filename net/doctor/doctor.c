@@ -9,7 +9,7 @@
 #include "lattice/values/hash.h"
 #include "net/clients/audit_log.h"
 #include "net/commands/engine/gate.h"
-#include "net/doctor/checks.h"
+#include "net/doctor/facts.h"
 #include "net/doctor/health.h"
 #include "net/doctor/key_report.h"
 #include "net/options.h"

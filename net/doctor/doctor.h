@@ -6,7 +6,7 @@
 
 #include "core/metric.h"
 
-/* X(KIND, name, help). Each finding has a function check_name (checks.h) and a metric doctor_name. */
+/* X(KIND, name, help). Each finding has a function check_name (facts.h) and a metric doctor_name. */
 #define FINDINGS(X)                                                                                                                        \
     X(MERGED_LOCKS, merged_locks, "key prefixes with locks on merged keys")                                                                \
     X(MERGED_QUEUES, merged_queues, "key prefixes with queues on merged keys")                                                             \

@@ -2,7 +2,7 @@
  * CONFIG SET does not undo another. */
 #include "core/minmax.h"
 #include "net/doctor/cache_entries.h"
-#include "net/doctor/checks.h"
+#include "net/doctor/facts.h"
 #include "net/doctor/overwrites.h"
 #include "net/options.h"
 

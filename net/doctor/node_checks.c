@@ -1,6 +1,6 @@
 /* The findings about options that do not fit the node's data, its machine or its cluster. */
 #include "core/minmax.h"
-#include "net/doctor/checks.h"
+#include "net/doctor/facts.h"
 #include "net/options.h"
 
 /* -------------------------------------------------------------- persistence */

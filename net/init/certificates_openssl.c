@@ -1,5 +1,5 @@
 /* The extensions are those that strict clients ask for, as Python does from 3.13 on. */
-#include "net/init/certificates.h"
+#include "net/init/plan.h"
 
 #include <openssl/pem.h>
 #include <openssl/x509v3.h>

@@ -12,7 +12,6 @@
 
 #include "core/os_posix.h"
 #include "core/text.h"
-#include "net/init/certificates.h"
 #include "net/init/plan.h"
 #include "net/users/user.h"
 

@@ -45,4 +45,15 @@ void texts_put_leaves(const struct plan *p, struct buf *out);
 void texts_put_node(const struct plan *p, const struct planned *node, struct buf *out);
 void texts_put_steps(const struct plan *p, struct buf *out);
 
+/* Makes keys and certificates, in PEM. The functions append to *out, and return false if OpenSSL fails. */
+
+bool certificate_make_key(struct buf *out);
+
+struct certificate_request {
+    const char *name;
+    const char *alternative_names; /* such as "IP:10.0.0.1,DNS:localhost". NULL: the certificate is the CA's own, and `ca` is empty */
+    struct bytes key, ca_key, ca;
+};
+bool certificate_make(const struct certificate_request *request, struct buf *out); /* also false if `ca_key` is not that of `ca` */
+
 #endif

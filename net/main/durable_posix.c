@@ -10,7 +10,6 @@
 #include "net/options.h"
 #include "net/node/dropped_data.h"
 #include "net/main/site_posix.h"
-#include "net/node/tier/marker_files.h"
 #include "net/node/tier/tier.h"
 #include "persist/decided/raft_log_file.h"
 #include "persist/disk/disk_posix.h"

@@ -8,7 +8,7 @@
 #include "core/patient.h"
 #include "gossip/streams.h"
 #include "gossip/services/touched.h"
-#include "lattice/cache/ttls.h"
+#include "lattice/cache/features.h"
 #include "lattice/merging/merging.h"
 #include "lattice/replication/ties.h"
 #include "lattice/access/readers.h"

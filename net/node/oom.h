@@ -71,7 +71,7 @@ bool oom_resets_are_overdue(const struct node *node); /* resets have blocked wri
 /* A key that alone fills maxmemory is evicted first, since evicting all other keys would not help.
  *
  * An oversized key stays while a client reads it, or until a larger peer has confirmed it. Its memory then evicts no other
- * key, and writes wait, for the node's patience at most (oom.h). If the policy exempts the key, writes are refused until it is deleted.
+ * key, and writes wait, for the node's patience at most. If the policy exempts the key, writes are refused until it is deleted.
  *
  * Threads: any, with no shard locked. */
 

@@ -3,7 +3,7 @@
 #include "core/big_endian.h"
 #include "core/hlc.h"
 #include "core/text.h"
-#include "lattice/storage/siblings.h"
+#include "lattice/storage/keys.h"
 
 #define ORDER_STAMPS DATABASE_HEAD "\xffstamps{" DATABASE_ORDER "}" /* the hash tag puts it into the shard of the order */
 #define CLOCK_UNSTAMPED 1

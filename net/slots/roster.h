@@ -36,7 +36,7 @@ enum announcement_flag {
     ANNOUNCEMENT_SETTLED = 1 << 21,  /* the node needs no migration tombstones (migration/returns.c) */
 };
 
-/* How much data a node has and can hold. From format level 3 on, its announcement says so (roster.h).
+/* How much data a node has and can hold. From format level 3 on, its announcement says so.
  *
  *   capacity := maxmemory ssd decided bytes evicts count (slot bytes)*        packed as core/pack.h says */
 

@@ -4,7 +4,6 @@
 #define ANNEAL_NET_USERS_RIGHTS_H
 
 #include "core/glob.h"
-#include "net/users/catalog.h"
 
 #define RIGHTS_DATABASES 128U /* no node has more */
 
@@ -37,6 +36,18 @@ static inline bool patterns_allow(const struct patterns *p, struct bytes name, u
 }
 /* True if the list has this very pattern, with all of `need`. */
 bool patterns_have(const struct patterns *p, struct bytes text, unsigned need);
+
+/* The commands, as rules see them. Each command and subcommand has a number, and a family comes before its subcommands.
+ * net/commands/engine/catalog.c defines these functions from the tables of commands. Any thread. */
+
+#define CATALOG_MAX 512U
+
+size_t catalog_count(void);
+const char *catalog_name(size_t number); /* "get", "client|list" */
+bool catalog_find(struct bytes name, size_t *number);
+bool catalog_is_family(size_t number);
+/* Sets a bit in `members` for each command of a category, such as "read". Returns false if there is no such category. */
+bool catalog_category(struct bytes name, uint64_t members[CATALOG_MAX / 64]);
 
 struct rights {
     uint64_t commands[CATALOG_MAX / 64];

@@ -62,7 +62,7 @@ bool batch_stream_end(struct batch_stream *s); /* returns as batch_apply does; *
 /* batch_apply for a spool. Also false if the spool cannot be read. An empty spool is valid. */
 bool batch_apply_spool(const struct batch_reader *r, struct spool *batch);
 
-/* Writes a snapshot (batch.h) to a spool in steps of some milliseconds, between which the shard may change.
+/* Writes a snapshot to a spool in steps of some milliseconds, between which the shard may change.
  *
  * The first pass writes the slices of the image to a spool of its own. The second pass copies them, without the elements that were changed
  * during the first one (lattice/replication/image.h). One thread. */

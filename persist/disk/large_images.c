@@ -4,7 +4,7 @@
  * before all later deltas. The shard counts as changed until then: a commit that cannot wait logs a whole image itself. */
 #include "lattice/access/loans.h"
 #include "lattice/merging/merging.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "persist/disk/keeper_state.h"
 
 #define PIECE_BYTES (1U << 20)

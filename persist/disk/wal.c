@@ -13,7 +13,7 @@
 
 #include "lattice/access/loans.h"
 #include "lattice/merging/merging.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "lattice/replication/resets.h"
 #include "persist/disk/keeper_state.h"
 

@@ -1,6 +1,6 @@
 /* A pull in slices must leave what one whole answer would have left, whatever is written between the slices. */
 #include "lattice/merging/merging.h"
-#include "lattice/replication/answer_slices.h"
+#include "lattice/replication/exchange.h"
 #include "test/unit/exchange.h"
 #include "test/unit/lattice_nodes.h"
 

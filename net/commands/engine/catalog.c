@@ -1,4 +1,4 @@
-#include "net/users/catalog.h"
+#include "net/users/rights.h"
 
 #include "net/commands/engine/traits.h"
 

@@ -209,7 +209,7 @@ struct command {
     bool edits_string; /* APPEND, SETBIT: it writes a whole string that it makes from the old one */
     bool only_looks; /* it leaves the idle time of its keys as it is */
     const char *as; /* a command without a name of its own is allowed to users who may run this one */
-    enum { SHARES_NOTHING, SHARES_SMALL, SHARES_ANY } shares; /* the keys that it reads without a lock: gate.c */
+    enum { SHARES_NOTHING, SHARES_SMALL, SHARES_ANY } shares; /* the keys that it reads without a lock: sharing_run in gate.c */
     const char *lost_reply; /* of FAN_OUT_WRITES, if the node that took the client's writes is gone */
     enum import_role import;
     struct absolute_expiry expiry;

@@ -13,7 +13,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/copied.h"
+#include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/holding.h"
 #include "net/commands/engine/idle.h"
@@ -272,7 +272,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     return GATE_RUN;
 }
 
-/* X(is_active, prepare, spares_shared). spares_shared: the lock-free reads of gate.c may skip the step. If in doubt, use false. */
+/* X(is_active, prepare, spares_shared). spares_shared: the lock-free reads of sharing_run may skip the step. If in doubt, use false. */
 #define PREPARATIONS(X)                                                                                                                    \
     X(needs_fence, routing_fence, false)                                                                                                   \
     X(invalidating_applies, invalidating_prepare, false)                                                                                   \

@@ -1,6 +1,6 @@
 #include "net/commands/engine/report.h"
 
-#include "core/pack_at.h"
+#include "core/pack.h"
 #include "net/clients/session.h"
 #include "net/clients/slowlog.h"
 #include "net/commands/engine/dependencies.h"

@@ -6,7 +6,7 @@
 #include "core/order.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
-#include "net/commands/engine/copied.h"
+#include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/steps.h"
 #include "persist/disk/keeper.h"

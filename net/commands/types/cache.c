@@ -4,7 +4,7 @@
 #include "gossip/express.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
-#include "net/commands/engine/copied.h"
+#include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/monotonic.h"
 #include "net/doctor/signs.h"
 #include "net/routing/forwarding/reply_posts.h"

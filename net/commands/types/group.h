@@ -78,4 +78,19 @@ void reply_names(struct call *call, const char *format, struct bytes a, struct b
 #define NO_GROUP "NOGROUP No such consumer group '%.*s' for key name '%.*s'"
 #define NO_KEY_OR_GROUP "NOGROUP No such key '%.*s' or consumer group '%.*s'"
 
+/* Removes entries to which consumer groups refer: KEEPREF, DELREF and ACKED. */
+
+enum refs {
+    REFS_UNSAID, /* no option given: acts as REFS_KEEP */
+    REFS_KEEP,   /* the entry stays pending */
+    REFS_DELETE, /* the entry is removed from all pending lists */
+    REFS_ACKED,  /* the entry is removed only if all groups have read and acknowledged it */
+};
+#define REFS_SYNTAX "[KEEPREF | DELREF | ACKED]"
+
+/* Parses KEEPREF, DELREF or ACKED. Returns false for other words, and if *refs is already set. */
+bool refs_take(struct bytes word, enum refs *refs);
+/* Trims with REFS_DELETE or REFS_ACKED: removes at most `most` of the first `among` entries. Returns how many. */
+uint64_t refs_trim(struct call *call, struct stream *s, enum refs refs, uint64_t among, uint64_t most);
+
 #endif

@@ -2,7 +2,6 @@
  *
  * The groups count as this node knows them. ACKED asks each group's position about the entry itself, and not only about its id: an entry of
  * another node that arrived below the last delivered id has not been read, and stays. */
-#include "net/commands/types/group_refs.h"
 
 #include "net/commands/types/group.h"
 

@@ -9,7 +9,7 @@
 
 #include "lattice/storage/level.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/copied.h"
+#include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/types/memcached.h"

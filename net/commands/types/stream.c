@@ -14,7 +14,6 @@
 #include "net/clients/waiters.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/types/group.h"
-#include "net/commands/types/group_refs.h"
 #include "net/commands/types/producer.h"
 #include "net/commands/types/take.h"
 

@@ -1,7 +1,6 @@
 /* Runs the reads of clients on copies. */
 #include "lattice/access/readers.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/copied.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/gate.h"
 #include "net/commands/engine/on_leaf.h"

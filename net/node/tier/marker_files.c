@@ -1,4 +1,4 @@
-#include "net/node/tier/marker_files.h"
+#include "net/node/tier/tier.h"
 
 #include "persist/disk/keeper.h"
 

@@ -1,7 +1,7 @@
 #include "net/routing/forwarding/forward.h"
 
 #include "core/minmax.h"
-#include "core/pack_at.h"
+#include "core/pack.h"
 #include "core/rng.h"
 #include "net/clients/scripts.h"
 #include "net/clients/tracking.h"

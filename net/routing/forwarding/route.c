@@ -2,7 +2,7 @@
 
 #include "core/locks.h"
 #include "core/minmax.h"
-#include "core/pack_at.h"
+#include "core/pack.h"
 #include "core/queues.h"
 #include "core/sorted.h"
 #include "net/clients/events.h"

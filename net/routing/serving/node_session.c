@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "core/pack_at.h"
+#include "core/pack.h"
 #include "net/clients/scripts.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/renames.h"

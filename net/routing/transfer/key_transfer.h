@@ -69,7 +69,7 @@ bool key_transfer_write(struct call *call, struct place *to, const struct key_tr
 void key_transfer_read_attributes(const struct rdb_key *key, struct key_transfer *out);
 void key_transfer_write_attributes(const struct call *call, const struct place *to, const struct key_transfer *t, bool with_expiry);
 
-/* Holds the records of one transferred key (key_transfer.h) until all have come, so that a failed transfer has not touched its target.
+/* Holds the records of one transferred key until all have come, so that a failed transfer has not touched its target.
  * They count in used_memory with about the size that the key will have. So eviction or OOM comes before the first record is written. */
 
 /* Starts as {0}. */

@@ -14,7 +14,7 @@ struct fetch_history {
     uint64_t keys, largest_bytes;
 };
 
-/* Finds the evicted keys that a walk (key_walk.h) does not want, by asking peers for their names. The walk then need not fetch their values.
+/* Finds the evicted keys that a walk does not want, by asking peers for their names. The walk then need not fetch their values.
  * The filter runs a little ahead of a walk over all shards, so that small shards share a round trip.
  * Where all nodes evict, most ghosts are of keys that no member has any more. These are unwanted too.
  *
