@@ -12,7 +12,6 @@
  * Members may also be absent because the network was cut in two. To find them again, one absent member is dialled at each heartbeat,
  * those that were dialled least often first. One connection between the two halves is enough: by it, the tables of members tell all
  * others who lives. Members that have left, or whose grace period is over, are not dialled. They become present when they send something. */
-#include <assert.h>
 
 #include "gossip/members/state.h"
 

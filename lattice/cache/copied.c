@@ -1,7 +1,6 @@
 #include "lattice/cache/copied.h"
 
 #include "lattice/cache/note.h"
-#include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 
 static void add(struct key_summary *s, enum kind kind, uint64_t hash) {

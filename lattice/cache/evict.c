@@ -2,7 +2,6 @@
  *
  * A key gets no ghosts if no other node has one of its values yet, or if they would take more memory than the key. Increments get none
  * either: their key stays as a partial one. */
-#include <assert.h>
 
 #include "core/minmax.h"
 #include "lattice/cache/awaited.h"

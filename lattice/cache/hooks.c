@@ -7,7 +7,6 @@
 #include "lattice/cache/shortcuts.h"
 #include "lattice/cache/repair.h"
 #include "lattice/cache/unread.h"
-#include "lattice/cache/writes.h"
 
 /* Clients wait for entries and items. Parts of consumer groups, notes and field TTLs wake none of them. */
 static void tell_listener(const struct shard *shard, const struct handle *handle) {

@@ -5,7 +5,6 @@
 #include "core/big_endian.h"
 #include "core/hlc.h"
 #include "core/minmax.h"
-#include "core/rng.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
 

@@ -3,7 +3,6 @@
 #include "lattice/cache/revival_copy.h"
 #include "lattice/cache/spill.h"
 #include "lattice/cache/writes.h"
-#include "lattice/replication/units.h"
 
 static const struct element nothing;
 

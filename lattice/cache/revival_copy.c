@@ -3,7 +3,6 @@
 
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
-#include "lattice/replication/units.h"
 
 #define VALUE_BYTES_MOST (64U << 10)
 #define HAS_VALUE 1U

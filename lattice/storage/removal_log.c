@@ -1,6 +1,5 @@
 #include "lattice/storage/removal_log.h"
 
-#include "core/hlc.h"
 #include "core/minmax.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/state.h"

@@ -2,7 +2,6 @@
  * and fields were added or removed in between. */
 #include <stdlib.h>
 
-#include "lattice/storage/ghosts.h"
 #include "lattice/storage/inline_ttls.h"
 
 struct in_order {

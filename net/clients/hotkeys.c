@@ -1,6 +1,5 @@
 #include "net/clients/hotkeys.h"
 
-#include <assert.h>
 #include <stdlib.h>
 
 #include "core/locks.h"

@@ -1,7 +1,5 @@
 #include "net/http/state.h"
 
-#include <stdio.h>
-
 #include "gossip/replication/behind.h"
 #include "gossip/replication/joining.h"
 #include "lattice/replication/conflicts.h"

@@ -1,7 +1,5 @@
 #include "net/main/site_posix.h"
 
-#include <stdio.h>
-
 #include "core/log.h"
 #include "core/os_posix.h"
 #include "core/thread_posix.h"

@@ -1,7 +1,6 @@
 #define _GNU_SOURCE /* ppoll */
 #include "net/peers/replicator_nng.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <poll.h>
 #include <sys/eventfd.h>

@@ -16,7 +16,6 @@
  *     map                      {map = {key = value}}
  *     set                      {set = {member = true}}
  *     verbatim string          {verbatim_string = {format = "txt", string = "..."}} */
-#include <math.h>
 #include <stdlib.h>
 
 #include "lattice/values/score.h"

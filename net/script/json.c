@@ -3,7 +3,6 @@
  * A table whose keys are whole numbers from 1 on becomes an array, with null for those that are missing. Any other table, also an empty one,
  * becomes an object. cjson.null stands for null. */
 #include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 #include <strings.h>
 

@@ -27,7 +27,6 @@
 #include "core/minmax.h"
 #include "net/server/server.h"
 
-#include <assert.h>
 #include <errno.h>
 #include <poll.h>
 #include <pthread.h>

@@ -11,7 +11,6 @@
 #include "net/clients/tracking.h"
 #include "net/options.h"
 #include "net/routing/invalidation/copy_streams.h"
-#include "net/routing/forwarding/forward_call.h"
 #include "net/slots/event_stream.h"
 #include "net/slots/group.h"
 #include "net/slots/message_order.h"

@@ -2,7 +2,6 @@
 #include "persist/inspect/inspect.h"
 
 #include <stdio.h>
-#include <stdlib.h>
 #include <unistd.h>
 
 #include <sodium.h>
@@ -10,7 +9,6 @@
 #include "core/config_posix.h"
 #include "core/log.h"
 #include "core/mem.h"
-#include "core/os_posix.h"
 #include "core/stack_posix.h"
 #include "core/version.h"
 #include "persist/archive/layout.h"

@@ -1,6 +1,5 @@
 /* Describes commands from their tables: COMMAND, the HELP subcommands, and commands.md. */
 #include <ctype.h>
-#include <stdio.h>
 #include <string.h>
 
 #include "net/commands/engine/command.h"

@@ -6,7 +6,6 @@
 #include "net/commands/engine/permit.h"
 #include "net/doctor/health.h"
 #include "net/doctor/key_report.h"
-#include "net/routing/cross_group/merge_replies.h"
 #include "net/routing/forwarding/forward.h"
 #include "net/routing/routing.h"
 

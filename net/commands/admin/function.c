@@ -4,7 +4,6 @@
 #include "core/log.h"
 #include "lattice/values/hash.h"
 #include "net/clients/libraries.h"
-#include "net/clients/session.h"
 #include "net/commands/engine/audit.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/rdb/rdb_source.h"

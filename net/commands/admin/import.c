@@ -1,7 +1,6 @@
 /* ANNEAL IMPORT: follows another server as its replica does. net/import does the work. */
 #include "net/clients/import_status.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 

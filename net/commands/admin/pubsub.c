@@ -2,8 +2,6 @@
 #include "gossip/trips.h"
 #include "net/clients/pubsub.h"
 
-#include <stdio.h>
-
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "core/glob.h"

@@ -9,7 +9,6 @@
 #include "net/clients/libraries.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/dry_run.h"
-#include "net/commands/engine/audit.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/dependencies.h"
 #include "net/commands/engine/fitting.h"

@@ -9,7 +9,6 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/role.h"
-#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 #include "core/glob.h"

@@ -10,18 +10,15 @@
  *
  * The decided keys are exported by the leader before the first pass (sync_decided.h), and are the last ones of the file. */
 #include <inttypes.h>
-#include <stdio.h>
 
 #include "core/log.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/slices.h"
-#include "net/node/tier/tier.h"
 #include "net/commands/admin/sync_decided.h"
 #include "net/commands/admin/sync_rounds.h"
 #include "net/commands/admin/sync_spool.h"
-#include "net/routing/cross_group/fan_out.h"
 #include "net/routing/forwarding/forward.h"
 #include "persist/disk/keeper.h"
 #include "persist/rdb/export.h"

@@ -1,8 +1,6 @@
 /* The subcommands of CLIENT for clients that cache keys (tracking.h). */
 #include "net/clients/tracking.h"
 
-#include <stdio.h>
-
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 

@@ -3,7 +3,6 @@
  * Commands on sorted sets also take sets, as if every member had the score 1. An intersection goes through the smallest set, and looks each
  * member up in the others. */
 #include <math.h>
-#include <stdio.h>
 
 #include "net/commands/engine/fitting.h"
 #include "net/commands/types/members.h"

@@ -2,7 +2,6 @@
 #include "net/commands/types/cache.h"
 
 #include "gossip/express.h"
-#include "net/clients/session.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/monotonic.h"

@@ -9,7 +9,6 @@
 #include <stdlib.h>
 
 #include "lattice/cache/unread.h"
-#include "net/clients/session.h"
 #include "net/clients/waiters.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/types/group.h"

@@ -1,5 +1,4 @@
 /* Commands on keys of any type. */
-#include "net/clients/session.h"
 #include "net/commands/engine/audit.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/final.h"

@@ -1,7 +1,6 @@
 /* Items, and the classic commands of memcached on them. */
 #include "net/commands/types/memcached.h"
 
-#include "net/commands/engine/audit.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/secrets.h"
 #include "net/commands/types/memcached_binary.h"

@@ -8,7 +8,6 @@
 #include <sodium.h>
 
 #include "lattice/storage/level.h"
-#include "net/clients/session.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/idle.h"
 #include "net/commands/engine/permit.h"

@@ -1,6 +1,5 @@
 /* The commands of memcached that are about the whole server. */
 #include "core/log.h"
-#include "net/clients/session.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/types/flush.h"
 #include "net/commands/types/memcached.h"

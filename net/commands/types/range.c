@@ -1,5 +1,4 @@
 /* Parts of strings: GETRANGE, SETRANGE, LCS. */
-#include <stdlib.h>
 
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/command.h"

@@ -3,7 +3,6 @@
  * SCAN's cursor is shard * TABLE_TAGS + the upper bits of a hash. A scan goes through one shard after the other, and through the keys of a
  * shard in the order of their hashes. That order does not change when a table grows. So a scan returns every key that exists from its
  * first call to its last, as Redis promises. */
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "gossip/services/holders.h"

@@ -4,13 +4,10 @@
  * the second number are those of the node. An entry of another node may arrive below the last id that a client has read, so XREAD can miss
  * it. If clients choose equal ids on two nodes, all nodes show the later entry. */
 #include <errno.h>
-#include <math.h>
-#include <stdio.h>
 #include <stdlib.h>
 
 #include "lattice/values/position.h"
 #include "lattice/values/stream.h"
-#include "net/clients/session.h"
 #include "net/clients/waiters.h"
 #include "net/commands/engine/slices.h"
 #include "net/commands/types/group.h"

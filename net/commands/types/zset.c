@@ -6,7 +6,6 @@
  * Ranges. A range by score or by name is turned into a range of ranks first: the index tells how many members are below its borders. */
 #include <math.h>
 
-#include "lattice/values/fixed.h"
 #include "lattice/values/score.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/fitting.h"
