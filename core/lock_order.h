@@ -18,7 +18,7 @@ RANK(LOCK_ACCOUNTS)               /* net/clients/accounts.c */
 RANK(LOCK_SENTINEL)               /* net/clients/sentinel.c */
 RANK(LOCK_REPLY_POSTS_RUNNING)    /* net/routing/forwarding/reply_posts.c */
 RANK(LOCK_HELD_MESSAGES_STEPPING) /* net/slots/held_messages.c */
-RANK(LOCK_LEAF_BROADCASTS)        /* net/leaf/broadcasts.c */
+RANK(LOCK_LEAF_BROADCASTS)        /* net/leaf/messages.c */
 RANK(LOCK_MEMBER_MESSAGES)        /* net/leaf/member/messages.c */
 RANK(LOCK_MEMBER_FETCHES)         /* net/leaf/member/fetches.c */
 RANK(LOCK_VOTER)                  /* net/consensus/raft/voter.c */

@@ -12,11 +12,11 @@ struct caches {
     struct cache {
         struct clue clue;                      /* its count is that of `entries` */
         uint64_t entries[CACHE_ENTRIES_LEAST]; /* hashes of different keys */
-        uint32_t exceptions;                   /* cache_entries.h */
-        bool is_named;                         /* known by its names, so its values may have any format */
-        bool has_other_values;                 /* in no library's format */
-        bool has_state;                        /* sessions or locks that no exception fits */
-        bool is_guarded;                       /* by tags or leases */
+        uint32_t exceptions;
+        bool is_named;         /* known by its names, so its values may have any format */
+        bool has_other_values; /* in no library's format */
+        bool has_state;        /* sessions or locks that no exception fits */
+        bool is_guarded;       /* by tags or leases */
     } at[CLUES_OF_A_KIND];
     size_t count;
     uint32_t cursor; /* where the next sample begins in each shard */
@@ -30,5 +30,14 @@ bool cache_key_has_tags(const struct shard *shard, const struct key *key); /* ne
 static inline bool cache_is_reported(const struct cache *c) { return c->clue.count == CACHE_ENTRIES_LEAST && !c->is_guarded; }
 /* True if a rule for the prefix would also drop writes of other data. */
 static inline bool cache_is_mixed(const struct cache *c) { return c->has_state || (c->has_other_values && !c->is_named); }
+
+/* Tells the entries of cache libraries from other keys, by their names and the first bytes of their values. Pure functions. */
+
+bool cache_has_name(struct bytes key);
+bool cache_has_value(struct bytes key, struct bytes value);
+bool cache_holds_session(struct bytes key, struct bytes value); /* frameworks store sessions through their cache libraries */
+
+uint32_t cache_exception_for(struct bytes key); /* 0: none fits */
+void cache_put_exceptions(uint32_t exceptions, struct buf *out);
 
 #endif

@@ -1,7 +1,7 @@
 /* The findings about how clients use keys. A suggested line has the option's current value plus the rules of all findings, so that one
  * CONFIG SET does not undo another. */
 #include "core/minmax.h"
-#include "net/doctor/cache_entries.h"
+#include "net/doctor/caches.h"
 #include "net/doctor/facts.h"
 #include "net/doctor/overwrites.h"
 #include "net/options.h"

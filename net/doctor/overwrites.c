@@ -2,7 +2,6 @@
 
 #include "core/text.h"
 #include "lattice/replication/conflicts.h"
-#include "net/doctor/cache_entries.h"
 #include "net/doctor/caches.h"
 
 #define RECENT_MS 5000 /* older conflicts come from a partition, which is one event however long its repair takes */

@@ -8,8 +8,8 @@
 #include "net/commands/engine/renames.h"
 #include "net/import/lag.h"
 #include "net/import/source.h"
-#include "net/import/spanning.h"
 #include "net/options.h"
+#include "net/resp/parser.h"
 #include "net/routing/routing.h"
 
 void apply_error(struct applier *a, const char *format, ...) {
@@ -161,6 +161,132 @@ void apply_note_library(struct applier *a, struct bytes reply) {
         if (bytes_equal(known, name)) return;
     buf_put_bytes(&a->libraries, name);
     buf_put_byte(&a->libraries, ' ');
+}
+
+/* ---------------------------------------------------------------- spanning */
+
+/* Runs a command in steps if its keys are in two groups, or decided and merged. The steps are not atomic. Sans-I/O.
+ *
+ * A value is written before it is removed, so that a step that fails loses nothing. */
+
+#define STEP(a, key, command, ...) APPLY_STEP(a, (key)->database, bytes_str(command), (key)->name, __VA_ARGS__)
+#define ASK(a, key, command) APPLY_STEP(a, (key)->database, bytes_str(command), (key)->name)
+
+static bool keep_text(struct bytes reply, struct buf *out) {
+    if (*reply.data != '$' || reply.data[1] == '-') return false;
+    buf_reserve(out, 1);
+    buf_set(out, reply_take_text(&reply));
+    return true;
+}
+
+/* RENAME, COPY and MOVE */
+static bool transfer(struct applier *a, const struct source_key *from, const struct source_key *to, unsigned flags, struct buf *dump) {
+    struct bytes reply = ASK(a, from, "pexpiretime");
+    if (reply_is_error(reply)) return false;
+    int64_t end_ms = max_i64(reply_take_line(&reply), 0);
+    if (!keep_text(ASK(a, from, "dump"), dump) || reply_is_error(apply_restore(a, to, buf_bytes(dump), end_ms))) return false;
+    return flags & USE_RO || apply_delete(a, from, flags & USE_TAKES && !a->is_no_logout);
+}
+
+/* SMOVE has 4 words, LMOVE 5, and RPOPLPUSH 3. */
+static bool move_one(struct applier *a, const struct call *call, const struct source_key *from, const struct source_key *to,
+                     struct buf *item) {
+    if (call->argc == 4)
+        return !reply_is_error(STEP(a, to, "sadd", call->argv[3])) && !reply_is_error(STEP(a, from, "srem", call->argv[3]));
+    bool from_left = call->argc == 5 && bytes_is(call->argv[3], "left"), to_left = call->argc == 3 || bytes_is(call->argv[4], "left");
+    return keep_text(STEP(a, from, "lindex", bytes_str(from_left ? "0" : "-1")), item) &&
+           !reply_is_error(STEP(a, to, to_left ? "lpush" : "rpush", buf_bytes(item))) &&
+           !reply_is_error(ASK(a, from, from_left ? "lpop" : "rpop"));
+}
+
+/* MSET and MSETEX. The options follow the last value. */
+static bool set_each(struct applier *a, const struct call *call, const struct description *d) {
+    struct bytes argv[5] = {bytes_str("set")};
+    size_t argc = 3, end = d->at[d->keys - 1].at + 2;
+    if (end > call->argc || call->argc - end > 2) return false;
+    while (end < call->argc) argv[argc++] = call->argv[end++];
+    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
+        memcpy(argv + 1, call->argv + use->at, 2 * sizeof *argv);
+        if (reply_is_error(apply_step(a, (unsigned)a->database, argv, argc))) return false;
+    }
+    return true;
+}
+
+static bool run_steps(struct applier *a, const struct call *call, const struct description *d, struct buf *value) {
+    struct source_key from = apply_key(a, call, &d->at[0]), to = apply_key(a, call, &d->at[1]);
+    if (d->events.flags & TELL_WHOLE) return transfer(a, &from, &to, d->at->flags, value);
+    if (d->at->flags & USE_TAKES_ONE) return !(call->command->flags & COMMAND_WAITS) && move_one(a, call, &from, &to, value);
+    return d->at[0].flags & d->at[1].flags & USE_OW && set_each(a, call, d);
+}
+
+/* Returns false if a step has failed, or the command cannot be split. For SUNIONSTORE, fetching the result is faster. Not in a
+ * transaction. */
+static bool spanning_run(struct applier *a, const struct call *call) {
+    struct description d = {.made = false};
+    struct buf value = {0};
+    description_make(call, &d);
+    bool has_run = d.keys > 1 && run_steps(a, call, &d, &value);
+    buf_fini(&value);
+    description_fini(&d);
+    return has_run;
+}
+
+/* --------------------------------------------------------------- envelopes */
+
+#define DEPTH_MAX 65U  /* KeyDB accepts 64, and adds its own */
+#define CLOCK_MS_AT 20 /* a clock is Unix milliseconds and a counter */
+
+static bool is_repeated(struct envelopes *e, struct bytes name, int64_t clock) {
+    uint64_t hash = hash_content(name, 0);
+    struct author *author = e->authors, *oldest = author;
+    for (; author < e->authors + e->count && author->hash != hash; author++)
+        if (author->clock < oldest->clock) oldest = author;
+    if (author == e->authors + e->count) {
+        author = e->count < ENVELOPE_AUTHORS ? &e->authors[e->count++] : oldest;
+        *author = (struct author){.hash = hash};
+    }
+    if (clock <= author->clock) return true;
+    author->clock = clock;
+    return false;
+}
+
+static bool count_malformed(struct applier *a) {
+    tally_add(&a->failed, bytes_str("rreplay"), bytes_str("it is malformed"));
+    return true;
+}
+
+static bool apply_content(struct applier *a, struct bytes content) {
+    struct request_limits limits = apply_limits(a);
+    struct resp_parser parser;
+    const struct bytes *argv;
+    size_t argc;
+    bool good = true;
+    resp_init(&parser, &limits);
+    while (good && resp_next(&parser, content, &argv, &argc) == RESP_COMMAND) good = apply_command(a, argv, argc) == APPLIED_ALL;
+    if (good && resp_take(&parser) != content.len) count_malformed(a);
+    resp_fini(&parser);
+    return good;
+}
+
+/* False: the node refuses writes. */
+static bool envelope_apply(struct applier *a, const struct bytes *argv, size_t argc) {
+    struct envelopes *e = &a->envelopes;
+    int64_t database = a->database, clock = 0;
+    if (e->depth == DEPTH_MAX || (argc > 3 && !bytes_to_i64(argv[3], &database)) || (argc > 4 && !bytes_to_i64(argv[4], &clock)))
+        return count_malformed(a);
+    if (clock > 0 && is_repeated(e, argv[1], clock)) return true;
+    if (!e->depth) e->sent_ms = clock >> CLOCK_MS_AT > 0 ? clock >> CLOCK_MS_AT : node_now(a->writer.session.host->node).wall_ms;
+    a->database = database;
+    e->depth++;
+    bool good = apply_content(a, argv[2]);
+    e->depth--;
+    for (size_t i = 0; good && !e->depth && !a->in_transaction && i < e->count; i++) e->authors[i].committed_clock = e->authors[i].clock;
+    return good;
+}
+
+/* The open transaction will be sent again. */
+static void envelopes_roll_back(struct envelopes *e) {
+    for (size_t i = 0; i < e->count; i++) e->authors[i].clock = e->authors[i].committed_clock;
 }
 
 /* ------------------------------------------------------------------- commands */

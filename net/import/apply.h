@@ -4,7 +4,6 @@
 
 #include "net/clients/import_status.h"
 #include "net/commands/rdb/rdb_reader.h"
-#include "net/import/envelopes.h"
 #include "net/import/forms.h"
 #include "net/import/imported.h"
 #include "net/import/tally.h"
@@ -16,6 +15,26 @@ struct snapshot_filter {
     void (*loaded)(void *arg, const struct rdb_reader *reader);
     void *arg;
     bool replaces_nothing; /* `wants` may set this per key: an existing key is then kept, and counted as skipped */
+};
+
+/* An active replica of KeyDB wraps each command:
+ *
+ *     RREPLAY author commands [database [clock]]
+ *
+ * `commands` is in RESP, and has an RREPLAY again if the write has come from another server. An author's clock rises, so a write that has
+ * come by two ways is known by it. Sans-I/O. */
+
+#define ENVELOPE_AUTHORS 64U /* each server start is a new author; beyond this count, the longest silent is forgotten */
+
+/* Starts as {0}. */
+struct envelopes {
+    struct author {
+        uint64_t hash;
+        int64_t clock, committed_clock;
+    } authors[ENVELOPE_AUTHORS];
+    size_t count;
+    unsigned depth;
+    int64_t sent_ms; /* the time of the last envelope; 0: none yet */
 };
 
 /* Starts as {0}; then call writer_init. */

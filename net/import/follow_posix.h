@@ -5,8 +5,17 @@
 
 #include "net/import/importer_posix.h"
 #include "net/import/link_posix.h"
-#include "net/import/losses.h"
 #include "net/import/source.h"
+
+/* Finds the nodes, of any group, that may have lost keys during an import: by an eviction, or by a restart. Sans-I/O. */
+struct import_losses {
+    struct host *host;
+    int64_t began_us, ended_us;
+    struct buf members; /* the members when the import began, as struct member_line */
+    /* The result of the last import_losses_look. */
+    struct buf text;     /* "; " and a clause for each node that may have lost keys */
+    bool some_tell_none; /* a member has answered without its evictions, as 0.3.0 does */
+};
 
 struct live {
     struct importer *importer;

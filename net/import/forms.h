@@ -11,7 +11,7 @@ enum form_kind {
     FORM_NOTHING,       /* the command changes no data */
     FORM_MIGRATED,      /* the RESTORE of a key from another primary of a Redis Cluster */
     FORM_MEMBER_EXPIRY, /* an HPEXPIREAT, which KeyDB also has for sets and sorted sets */
-    FORM_ENVELOPE,      /* envelopes.h */
+    FORM_ENVELOPE,      /* RREPLAY: see apply.h */
     FORM_FOREIGN,       /* no anneal command can repeat this write to the key argv[1] */
     FORM_DROP_SLOTS,    /* removes all keys of some slots. From argv[1] on, each two arguments are the first and last slot of a range */
 };

@@ -8,7 +8,6 @@
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/messages.h"
 #include "net/leaf/requests.h"
-#include "net/leaf/subscribing.h"
 #include "net/routing/forwarding/forward_call.h"
 #include "net/routing/cross_group/merge_replies.h"
 

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_NET_LEAF_MESSAGES_H
 #define ANNEAL_NET_LEAF_MESSAGES_H
 
+#include "net/clients/pubsub.h"
 #include "net/leaf/local_commands.h"
 #include "net/leaf/upstream.h"
 
@@ -16,5 +17,16 @@ struct messages_counts {
 };
 extern const struct metric_table messages_metrics;
 struct messages_counts messages_counts(const struct host *h);
+
+/* SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE on a leaf.
+ *
+ * The client subscribes at once, which tells the member (messages.c). The command is also forwarded behind that, and the member only checks
+ * it. The confirmations and the client's messages wait for that reply. So a pipeline of subscriptions takes one round trip.
+ *
+ * Without an upstream, the command waits. It never gets TRYAGAIN, since libraries resubscribe only once for each connection. */
+
+/* A batch that begins with a subscription takes only commands that subscribe or unsubscribe. */
+bool subscribing_has_batch(const struct session *s);
+bool subscribing_can_batch(const struct call *call);
 
 #endif

@@ -2,24 +2,28 @@
  *
  *   reply := "$EOF:" mark CRLF | file | mark             then the connection closes
  *
- * The client is parked meanwhile, and each call of the handler takes a few keys. They go to a spool first (sync_spool.h), in passes that end
- * when no key has moved during one (sync_rounds.h). The spool is then sent as fast as the client reads. If it has failed, the shards are read
+ * The client is parked meanwhile, and each call of the handler takes a few keys. They go to a spool first, in passes that end
+ * when no key has moved during one. The spool is then sent as fast as the client reads. If it has failed, the shards are read
  * once more instead, so a node with a full disk can still export.
  *
  * Once the file has begun, no error fits any more: the connection closes without the mark, and the log file has the reason.
  *
- * The decided keys are exported by the leader before the first pass (sync_decided.h), and are the last ones of the file. */
+ * The decided keys are exported by the leader before the first pass, and are the last ones of the file. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "core/log.h"
+#include "gossip/services/catch_up.h"
+#include "gossip/services/touched.h"
+#include "gossip/trips.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/slices.h"
-#include "net/commands/admin/sync_decided.h"
-#include "net/commands/admin/sync_rounds.h"
-#include "net/commands/admin/sync_spool.h"
+#include "net/consensus/destination.h"
+#include "net/routing/cross_group/fan_out.h"
 #include "net/routing/forwarding/forward.h"
+#include "persist/crc32c.h"
 #include "persist/disk/keeper.h"
 #include "persist/rdb/export.h"
 
@@ -50,6 +54,125 @@ static const char *take_wish(struct bytes name, struct bytes value, unsigned *wi
     return NULL;
 }
 
+/* The decided keys in the file of SYNC. The leader exports all of them at one moment. From format level 3 on it keeps a long
+ * export on its disk, and the client's node fetches that in pages.
+ *
+ *   SYNC                     -> "+" version count keys [pages]       packed as core/pack.h says; `keys` is empty if there are pages
+ *   REPLCONF decided-page N  -> "+" bytes */
+
+/* The state at the client's node. Starts as {0}. */
+struct sync_decided {
+    uint64_t pages, asked;
+};
+
+#define PAGE_BYTES (2U << 20)
+#define REPLY_BYTES_MAX (UINT64_C(1) << 32) /* applies below format level 3, where one reply is copied several times */
+
+/* ---------------------------------------------------------------- the leader */
+
+/* Returns NULL if a key has a type that cannot be exported. */
+static struct spool *export_all(const struct call *call, struct rdb_export *export) {
+    struct spool_config config = voter_spool_config(atomic_load(&host_consensus(call->session->host->front)->voter));
+    config.chunk_bytes = config.memory_bytes = PAGE_BYTES;
+    struct spool *keys = spool_new(&config);
+    struct buf page = {0};
+    enum rdb_progress progress = RDB_GOES_ON;
+    export->more_bytes = PAGE_BYTES / 2;
+    shard_lock(call->node->shards[0]);
+    while (progress == RDB_GOES_ON) {
+        progress = rdb_export_keys(export, call->node->shards[0], &page);
+        if (progress == RDB_GOES_ON && page.len < export->more_bytes) continue;
+        spool_append(keys, buf_bytes(&page));
+        page.len = 0;
+    }
+    shard_unlock(call->node->shards[0]);
+    buf_fini(&page);
+    if (progress == RDB_SHARD_DONE) return keys;
+    spool_drop(keys);
+    return NULL;
+}
+
+/* Appends pages to the reply that begins at `reply_at`, or replaces that by an error. */
+static void put_pages(const struct call *call, size_t reply_at, struct spool *keys, size_t from, size_t to) {
+    while (from < to && spool_read(keys, from, call->out)) from++;
+    if (from == to) return;
+    call->out->len = reply_at;
+    resp_error(call->out, "ERR the leader cannot read the exported decided keys back; check its disk");
+}
+
+static void keep_export(struct session *s, struct spool *keys) {
+    spool_drop(s->routing->export);
+    s->routing->export = spool_keep(keys);
+}
+
+/* True for the leader's copy of a merged key, which a change of decided-keys has made or left behind. */
+static bool is_merged(const void *rule, unsigned database, struct bytes name) {
+    return rule_stored_kind(rule, database, name) == KEYS_MERGED;
+}
+
+/* The Raft leader's handlers for these two requests. */
+static void sync_decided_export(struct call *call) {
+    struct node *node = call->node;
+    struct rdb_export export = {.replicas = node->replicas, .order = databases_order(&node->databases), .now_ms = call->now_ms};
+    export.arg = host_rule(call->session->host);
+    export.skips = export.arg ? is_merged : NULL;
+    struct spool *keys = export_all(call, &export);
+    size_t reply_at = call->out->len;
+    bool has_pages = spool_chunks(keys) > 1 && gossip_level(call->session->host->front->node->gossip) >= LEVEL_RAFT_PARTS;
+    keep_export(call->session, has_pages ? keys : NULL);
+    if (!keys) {
+        resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know, or that Redis lacks");
+    } else if (!has_pages && spool_bytes(keys) > REPLY_BYTES_MAX) {
+        resp_error(call->out, "ERR an export of more than 4 GiB of decided keys needs format level 3; send ANNEAL UPGRADE");
+    } else {
+        buf_put_byte(call->out, '+');
+        pack_number(call->out, export.version);
+        pack_number(call->out, export.keys);
+        pack_number(call->out, has_pages ? 0 : spool_bytes(keys));
+        if (has_pages)
+            pack_number(call->out, spool_chunks(keys));
+        else
+            put_pages(call, reply_at, keys, 0, spool_chunks(keys));
+    }
+    spool_drop(keys);
+}
+
+static void sync_decided_page(struct call *call) {
+    struct spool *keys = call->session->routing->export;
+    struct unpacker u = {call->argv[call->argc - 1], false};
+    uint64_t page = unpack_number(&u);
+    if (call_fail_if(call, u.bad || page >= spool_chunks(keys), "TRYAGAIN the connection to the leader was lost during the export")) return;
+    buf_put_byte(call->out, '+');
+    put_pages(call, call->out->len - 1, keys, page, page + 1);
+    if (page + 1 == spool_chunks(keys)) keep_export(call->session, NULL);
+}
+
+/* --------------------------------------------------------- the client's node */
+
+/* Appends the leader's last reply to the file. `out` is NULL in the first pass. */
+static void sync_decided_take(const struct call *call, struct sync_decided *d, struct rdb_export *export, struct buf *out) {
+    struct bytes reply = fan_out_others(call);
+    if (!reply.len) return;
+    struct unpacker u = {bytes_of(reply.data + 1, reply.len - 1), false};
+    if (d->asked) {
+        rdb_export_keys_of(export, 0, 0, u.rest, out);
+        return;
+    }
+    unsigned version = (unsigned)unpack_at_most(&u, UINT8_MAX);
+    uint64_t count = unpack_number(&u);
+    rdb_export_keys_of(export, version, count, unpack_text(&u), out);
+    d->pages = unpack_more(&u) ? unpack_number(&u) : 0;
+}
+
+/* Requests the next page, and parks the client. */
+static void sync_decided_ask(struct call *call, struct sync_decided *d) {
+    struct buf page = {0};
+    pack_number(&page, d->asked++);
+    const struct bytes argv[] = {bytes_str("REPLCONF"), bytes_str("decided-page"), buf_bytes(&page)};
+    fan_out_ask_leader(call, argv, sizeof argv / sizeof *argv);
+    buf_fini(&page);
+}
+
 /* REPLCONF [option value ...] */
 static void cmd_replconf(struct call *call) {
     if (session_remote(call->session) && call->argc == 3 && bytes_is(call->argv[1], "decided-page")) {
@@ -65,6 +188,208 @@ static void cmd_replconf(struct call *call) {
     }
     call->session->sync_wishes = (uint8_t)wishes;
     resp_status(call->out, "OK");
+}
+
+/* Finds the keys that an export must read again, by the rounds of a backup (net/backup/take.c): those that RENAME and other writes of
+ * several keys have touched during the last pass, on any member that is up. No shard may be locked. */
+
+/* Starts as {0}. */
+struct sync_rounds {
+    enum { ROUND_IDLE, ROUND_POLLS, ROUND_CATCHES_UP } stage;
+    struct touched_poll poll; /* has the key ranges of the next pass; empty: all keys */
+    struct catch_up catch_up;
+    uint64_t members;
+    int64_t began_us, read_us, pass_us; /* the start of the last round and pass; the length of the pass before */
+    bool is_impatient;                  /* a member has not answered in time */
+    const char *doubt;                  /* why the file may lack a renamed key; NULL: no doubt */
+};
+
+enum round_result { ROUND_WAITS, ROUND_READS, ROUND_DONE };
+
+#define PASSES_MOST 10U
+#define SHORT_PASS_US 2000000
+#define PAUSE_MS_LEAST 500U
+#define PATIENCE_US 5000000
+
+static void set_poll(struct sync_rounds *r, uint64_t round, uint64_t pause_ms) {
+    buf_fini(&r->poll.ranges);
+    buf_fini(&r->catch_up.tokens);
+    r->poll = (struct touched_poll){r->poll.backup, round, pause_ms, .skips_down = true};
+    r->catch_up = (struct catch_up){.skips_down = true};
+}
+
+/* A write may be under way when a pause begins, so two passes in a row pause writes. The third does not. */
+static void begin_round(const struct call *call, struct sync_rounds *r) {
+    struct rng rng = call_rng(call);
+    uint64_t passes = r->poll.round;
+    bool pauses = passes && (passes - 1) % 3 && call->mono_us - r->read_us <= SHORT_PASS_US;
+    if (!passes) r->poll.backup = rng_next(&rng);
+    set_poll(r, passes + 1, pauses ? PAUSE_MS_LEAST + 2 * (uint64_t)(call->mono_us - r->began_us) / 1000 : 0);
+    r->began_us = call->mono_us;
+    r->stage = ROUND_POLLS;
+}
+
+static bool waits_for(const struct call *call, struct sync_rounds *r, uint64_t member) {
+    if (!member || r->is_impatient) return false;
+    r->is_impatient = call->mono_us >= r->began_us + PATIENCE_US + 8 * gossip_trip_us(call->node->gossip);
+    if (r->is_impatient) r->doubt = "a member has not sent its writes in time";
+    return !r->is_impatient;
+}
+
+static bool needs_pass(struct sync_rounds *r) {
+    int64_t pass_us = r->began_us - r->read_us;
+    bool is_vain = r->poll.round > 2 && pass_us > SHORT_PASS_US && pass_us > r->pass_us / 10 * 9;
+    if (r->poll.members != r->members && !r->is_impatient) key_ranges_add_all(&r->poll.ranges); /* a departed node's keys are unknown */
+    if (!r->poll.ranges.len) return false;
+    r->pass_us = pass_us;
+    if (r->poll.round <= PASSES_MOST && !is_vain) return true;
+    r->doubt = "clients move data between keys faster than it follows";
+    return false;
+}
+
+/* Call it before the first pass and after each, until it does not wait. */
+static enum round_result sync_rounds_next(const struct call *call, struct sync_rounds *r) {
+    struct gossip *g = call->node->gossip;
+    if (r->stage == ROUND_IDLE) begin_round(call, r);
+    if (r->stage == ROUND_POLLS) {
+        if (waits_for(call, r, touched_poll(g, &r->poll, call->mono_us))) return ROUND_WAITS;
+        touched_poll_stop(g, &r->poll);
+        if (r->poll.round > 1 && !needs_pass(r)) return ROUND_DONE;
+        r->members = r->poll.members;
+        r->stage = ROUND_CATCHES_UP;
+    }
+    struct now now = {call->now_ms, call->mono_us};
+    if (waits_for(call, r, gossip_catch_up(g, &r->catch_up, now, now.mono_us + PATIENCE_US))) return ROUND_WAITS;
+    r->read_us = call->mono_us;
+    r->stage = ROUND_IDLE;
+    return ROUND_READS;
+}
+
+/* Idempotent.
+ * Awaits no answer, since key tracking and write pauses time out anyway. */
+static void sync_rounds_end(struct node *node, struct sync_rounds *r) {
+    if (!r->poll.round) return;
+    touched_poll_stop(node->gossip, &r->poll);
+    set_poll(r, UINT64_MAX, 0);
+    touched_poll(node->gossip, &r->poll, node_now(node).mono_us);
+    touched_poll_stop(node->gossip, &r->poll);
+    set_poll(r, 0, 0);
+}
+
+/* Keeps the keys of an export until its last pass has ended, since an RDB file cannot take a key back.
+ *
+ * One chunk is in memory, and the others are in a temporary file without a name. They are read from the end, and the file shrinks with each,
+ * since deleting a large file at once would block the thread.
+ *
+ *   file := (chunk trailer)*        chunk := (head name type value)* */
+
+/* The caller sets `disk`, which may be NULL, and zeroes the rest. */
+struct sync_spool {
+    const struct disk_port *disk;
+    struct buf chunk;
+    bool has_file, has_failed; /* after a failure, keys are dropped */
+    int file;
+    uint64_t file_bytes;
+    uint8_t pass, *passes; /* for each key range, the last pass that has read it; NULL in the first one */
+};
+
+static inline bool sync_spool_is_empty(const struct sync_spool *s) { return !s->chunk.len && !s->file_bytes; }
+
+#define SPARE_BYTES (UINT64_C(256) << 20) /* disk space kept free for the write-ahead log */
+
+struct head {
+    uint32_t range : 18, pass : 6, database : 8;
+    uint32_t name_len;
+    uint64_t value_len;
+    int64_t expiry;
+};
+_Static_assert(KEY_RANGES <= 1 << 18, "a range fits into a head");
+
+struct trailer {
+    uint64_t len, crc;
+};
+
+static void sync_spool_fini(struct sync_spool *s) {
+    if (s->has_file) s->disk->close(s->disk->self, s->file);
+    buf_fini(&s->chunk);
+    mem_free(s->passes);
+    *s = (struct sync_spool){.has_failed = true};
+}
+
+/* False: unknown type. */
+static bool sync_spool_add(struct sync_spool *s, struct rdb_export *e, const struct rdb_key *key, uint32_t range) {
+    struct rdb_name name = rdb_export_name(e, key->key);
+    struct head head = {range % KEY_RANGES, s->pass % 64U, (uint8_t)name.database, (uint32_t)name.name.len, .expiry = name.expiry};
+    struct rdb_form form;
+    size_t at = s->chunk.len;
+    if (!rdb_form_of(key, &form) || form.type == RDB_TYPE_ELEMENTS) return false;
+    if (form.version > e->version) e->version = form.version;
+    if (s->has_failed) return true;
+    buf_put(&s->chunk, &head, sizeof head);
+    buf_put_bytes(&s->chunk, name.name);
+    buf_put_byte(&s->chunk, form.type);
+    rdb_put_value(&s->chunk, key, &form);
+    head.value_len = s->chunk.len - at - sizeof head - head.name_len;
+    memcpy(s->chunk.data + at, &head, sizeof head);
+    return true;
+}
+
+static bool open_file(struct sync_spool *s) {
+    static atomic_uint opened;
+    char name[32];
+    snprintf(name, sizeof name, "anneal-export.%u.tmp", atomic_fetch_add(&opened, 1));
+    return s->has_file = s->disk->open_temporary(s->disk->self, name, &s->file) == STATUS_OK;
+}
+
+static bool write_chunk(struct sync_spool *s) {
+    const struct disk_port *disk = s->disk;
+    if (!disk || (disk->free_bytes && disk->free_bytes(disk->self) < s->chunk.len + SPARE_BYTES)) return false;
+    buf_put(&s->chunk, &(struct trailer){s->chunk.len, crc32c(0, buf_bytes(&s->chunk))}, sizeof(struct trailer));
+    s->file_bytes += s->chunk.len;
+    return (s->has_file || open_file(s)) && disk->append(disk->self, s->file, buf_bytes(&s->chunk)) == STATUS_OK;
+}
+
+/* Writes the chunk if it is full; no shard may be locked. */
+static void sync_spool_flush(struct sync_spool *s) {
+    if (s->chunk.len < RDB_EXPORT_BYTES) return;
+    if (!write_chunk(s)) sync_spool_fini(s);
+    buf_fini(&s->chunk);
+}
+
+/* Drops the keys in these ranges. */
+static void sync_spool_begin_pass(struct sync_spool *s, struct bytes ranges) {
+    if (!s->pass++) s->passes = mem_zero(KEY_RANGES, 1);
+    for (uint32_t range = 0; range < KEY_RANGES; range++)
+        if (key_ranges_have(ranges, range)) s->passes[range] = s->pass;
+}
+
+static bool read_end(struct sync_spool *s, uint64_t len) {
+    s->chunk.len = 0;
+    if (len > s->file_bytes) return false;
+    s->file_bytes -= len;
+    return s->disk->read(s->disk->self, s->file, s->file_bytes, len, &s->chunk) == STATUS_OK && s->chunk.len == len;
+}
+
+static bool read_chunk(struct sync_spool *s) {
+    struct trailer trailer;
+    if (!read_end(s, sizeof trailer)) return false;
+    memcpy(&trailer, s->chunk.data, sizeof trailer);
+    return read_end(s, trailer.len) && crc32c(0, buf_bytes(&s->chunk)) == trailer.crc &&
+           s->disk->cut(s->disk->self, s->file, s->file_bytes) == STATUS_OK;
+}
+
+/* Moves a chunk to the RDB file. False: the disk has failed. */
+static MUST_CHECK bool sync_spool_send(struct sync_spool *s, struct rdb_export *e, struct buf *out) {
+    struct head head;
+    if (!s->chunk.len && !read_chunk(s)) return false;
+    for (size_t at = 0; at < s->chunk.len; at += sizeof head + head.name_len + head.value_len) {
+        memcpy(&head, s->chunk.data + at, sizeof head);
+        struct rdb_name key = {head.database, bytes_of(s->chunk.data + at + sizeof head, head.name_len), head.expiry};
+        if (!s->passes || s->passes[head.range] == head.pass)
+            rdb_export_value(e, key, bytes_of(key.name.data + key.name.len, head.value_len), out);
+    }
+    buf_fini(&s->chunk);
+    return true;
 }
 
 struct sync {

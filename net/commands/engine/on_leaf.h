@@ -16,7 +16,7 @@ static inline bool command_may_go_upstream(const struct command *c) {
     return where == ON_LEAF_COPY || where == ON_LEAF_UPSTREAM || where == ON_LEAF_BOTH;
 }
 
-/* SUBSCRIBE and its variants run on the leaf, and the member only checks them (net/leaf/subscribing.h). */
+/* SUBSCRIBE and its variants run on the leaf, and the member only checks them (net/leaf/messages.h). */
 static inline bool command_subscribes(const struct command *c) { return c->flags & (COMMAND_HEARS | COMMAND_HEARS_PATTERNS); }
 
 /* In a transaction, SELECT runs on both the leaf and its member. */

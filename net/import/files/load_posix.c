@@ -7,24 +7,176 @@
  *    reaches its peers, relies on it. The marker of the dump also holds for the AOF, and the other way round.
  *
  * The peers wait meanwhile (peers_posix.h).
- * The marker is written when the keys are durable, and before a client is served. Until then a start resumes the load (resume_posix.h). */
+ * The marker is written when the keys are durable, and before a client is served. Until then a start resumes the load. */
+#include <errno.h>
+#include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/clock_posix.h"
+#include "core/file_posix.h"
 #include "core/log.h"
+#include "core/order.h"
 #include "core/os_posix.h"
 #include "core/text.h"
-#include "net/import/files/durable.h"
+#include "net/commands/engine/final.h"
 #include "net/import/files/peers_posix.h"
 #include "net/import/files/read_posix.h"
-#include "net/import/files/resume_posix.h"
 #include "net/options.h"
 #include "net/routing/destination.h"
+#include "persist/archive/archive.h"
 
 #define PROGRESS_US INT64_C(5000000)
 #define MARKER_BYTES 96u
+
+/* Lets the next start finish an interrupted load. The file anneal-loading exists from before the first key until all keys are durable.
+ *
+ * Meanwhile the peers may have served clients: after ANNEAL FORGET, or with release 0.3.0. So a resumed load replaces no key.
+ * An absent key was either never loaded, or lost in the crash, or deleted by a client. The file tells these apart, since it has the dot of
+ * each loaded key: if the node has applied that dot, the key was deleted, and must not come back.
+ *
+ *   file := size and checksum of Redis's files | (replica, hash of a key, shard, counter)* */
+
+struct resume {
+    enum { RESUME_NOTHING, RESUME_THESE_FILES, RESUME_OTHER_FILES } found;
+    bool is_unfinished; /* the file exists */
+    char *path;
+    /* The fields below are private. */
+    uint64_t header[2];
+    int fd;
+    struct node *node;
+    struct buf loaded; /* sorted hashes of the keys that earlier starts have loaded, and whose writes have survived */
+    struct buf unwritten;
+};
+
+#define RECORDS_A_WRITE 64u
+
+/* In this machine's byte order. A record that a crash has lost only makes its key count as not loaded. */
+struct record {
+    struct replica_id replica;
+    uint64_t key_hash;
+    uint64_t place; /* the shard in the high bits, the counter in the low bits */
+};
+
+static void resume_open(struct resume *r, const struct host *host, const struct redis_files *files) {
+    struct buf path = {0};
+    uint64_t header[2];
+    config_string(host->config, OPTION_DIR, &path);
+    buf_put(&path, "/anneal-loading", sizeof "/anneal-loading");
+    *r = (struct resume){.path = (char *)path.data, .header = {files->size, files->checksum}, .node = host->node};
+    r->fd = open(r->path, O_RDWR | O_CLOEXEC);
+    if (r->fd < 0 && errno == ENOENT) return;
+    r->is_unfinished = true;
+    bool is_same = r->fd >= 0 && read(r->fd, header, sizeof header) == sizeof header && memcmp(header, r->header, sizeof header) == 0;
+    r->found = is_same && files->path ? RESUME_THESE_FILES : RESUME_OTHER_FILES;
+}
+
+static void close_file(struct resume *r) {
+    if (r->fd >= 0) close(r->fd);
+    r->fd = -1;
+}
+
+static void resume_close(struct resume *r) {
+    close_file(r);
+    mem_free(r->path);
+    buf_fini(&r->loaded);
+    buf_fini(&r->unwritten);
+}
+
+/* The load is complete. */
+static void resume_remove(struct resume *r) {
+    unlink(r->path);
+    r->found = RESUME_NOTHING;
+    r->is_unfinished = false;
+}
+
+/* Returns the key's shard, locked. The caller frees *stored, to which `ref` may point. */
+static uint32_t lock_key(struct node *node, const struct rdb_reader *reader, uint8_t **stored, struct key_ref *ref) {
+    unsigned database = databases_stored(&node->databases, (unsigned)reader->database);
+    *stored = database || database_has_head(reader->key) ? mem_alloc(DATABASE_HEAD_BYTES + reader->key.len) : NULL;
+    uint32_t index = node_locate(node, *stored ? database_store(database, reader->key, *stored) : reader->key, ref);
+    node_lock(node, index);
+    return index;
+}
+
+/* --------------------------------------------------------------------- writing */
+
+/* After a failed write, further records would be misaligned. */
+static void resume_flush(struct resume *r) {
+    if (r->fd >= 0 && !file_write(r->fd, buf_bytes(&r->unwritten))) close_file(r);
+    r->unwritten.len = 0;
+}
+
+/* Records the key as loaded. */
+static void resume_note_key(struct resume *r, const struct rdb_reader *reader) {
+    struct node *node = r->node;
+    uint8_t *stored;
+    struct key_ref ref;
+    uint32_t index = lock_key(node, reader, &stored, &ref);
+    const struct shard *shard = node->shards[index];
+    struct record record = {replicas_id(node->replicas, shard_self(shard)), ref.hash,
+                            (uint64_t)index << DOT_COUNTER_BITS | shard_own(shard)};
+    node_unlock(node, index);
+    mem_free(stored);
+    buf_put(&r->unwritten, &record, sizeof record);
+    if (r->unwritten.len >= RECORDS_A_WRITE * sizeof record) resume_flush(r);
+}
+
+static bool create(struct resume *r) {
+    struct buf error = {0};
+    close_file(r);
+    if (os_write_file(r->path, bytes_of(r->header, sizeof r->header), &error) == STATUS_OK)
+        r->fd = open(r->path, O_WRONLY | O_APPEND | O_CLOEXEC);
+    buf_fini(&error);
+    return r->fd >= 0;
+}
+
+/* -------------------------------------------------------------------- resuming */
+
+static bool has_survived(struct node *node, const struct record *record) {
+    uint32_t index = (uint32_t)(record->place >> DOT_COUNTER_BITS), replica = replicas_find(node->replicas, record->replica);
+    if (!replica || index >= node->shard_count) return false;
+    node_lock(node, index);
+    uint64_t applied = vclock_get(shard_applied(node->shards[index]), replica);
+    node_unlock(node, index);
+    return applied >= (record->place & DOT_COUNTER_MAX);
+}
+
+/* Call it as soon as the node has its peers' writes, since the dots of an earlier start are retired some time later.
+ * Leaves the file's position after its last whole record. */
+static void resume_read(struct resume *r) {
+    struct record records[RECORDS_A_WRITE];
+    off_t end = sizeof r->header;
+    ssize_t len;
+    while ((len = pread(r->fd, records, sizeof records, end)) >= (ssize_t)sizeof *records)
+        for (size_t i = 0; i < (size_t)len / sizeof *records; i++, end += (off_t)sizeof *records)
+            if (has_survived(r->node, &records[i])) buf_put(&r->loaded, &records[i].key_hash, sizeof(uint64_t));
+    if (r->loaded.len) qsort(r->loaded.data, r->loaded.len / sizeof(uint64_t), sizeof(uint64_t), order_u64);
+    if (len < 0 || lseek(r->fd, end, SEEK_SET) != end) close_file(r);
+}
+
+static bool resume_lacks_key(const struct resume *r, const struct rdb_reader *reader, bool is_forwarded) {
+    struct node *node = r->node;
+    uint8_t *stored;
+    struct key_ref ref;
+    if (r->found != RESUME_THESE_FILES) return true;
+    struct call call = {.now_ms = node_now(node).wall_ms};
+    uint32_t index = lock_key(node, reader, &stored, &ref);
+    bool exists = !is_forwarded && place_peek(&call, &(struct place){.shard = node->shards[index], .ref = ref});
+    node_unlock(node, index);
+    mem_free(stored);
+    return !exists && !(r->loaded.len && bsearch(&ref.hash, r->loaded.data, r->loaded.len / sizeof ref.hash, sizeof ref.hash, order_u64));
+}
+
+/* For the import's thread. If resume_begin fails, it sets the applier's error. */
+static MUST_CHECK bool resume_begin(struct resume *r, struct applier *a) {
+    r->is_unfinished = r->is_unfinished || create(r);
+    if (r->is_unfinished) return true;
+    apply_error(a, "%s cannot be written: %s", r->path, strerror(errno));
+    return false;
+}
 
 struct load {
     struct importer *importer;
@@ -37,6 +189,87 @@ struct load {
 };
 
 static const char *path_of(const struct load *l) { return l->files->path; }
+
+/* ----------------------------------------------------------------- durable */
+
+/* Waits until a crash cannot lose the loaded keys. They are then on the peers, and on the disk, or without one in the object
+ * store. Sans-I/O. */
+
+#define PEERS_PATIENCE_S 60
+
+static bool rest(struct applier *a) { return a->writer.rest(a->writer.arg); }
+
+static bool is_written(struct applier *a, enum status status) {
+    if (status != STATUS_OK) apply_error(a, "its keys cannot be written to dir: %s", status_text(status));
+    return status == STATUS_OK;
+}
+
+static bool await_log(struct applier *a, struct keeper *keeper) {
+    while (!keeper_secure(keeper, true, false))
+        if (!is_written(a, keeper_failure(keeper)) || !rest(a)) return false;
+    return true;
+}
+
+static bool await_checkpoint(struct applier *a, struct keeper *keeper) {
+    struct keeper_status status;
+    log_line(LOG_NOTICE, "writing a checkpoint with the loaded keys");
+    for (uint64_t number = keeper_save(keeper, true); keeper_status(keeper, &status), status.saves < number;)
+        if (!rest(a)) return false;
+    return is_written(a, status.last_save);
+}
+
+static bool await_store(struct applier *a, struct node *node) {
+    uint64_t *written = mem_alloc(node->shard_count * sizeof *written);
+    uint32_t stored = 0;
+    log_line(LOG_NOTICE, "waiting until the object store has the loaded keys");
+    for (uint32_t i = 0; i < node->shard_count; i++) {
+        node_lock(node, i);
+        written[i] = shard_own(node->shards[i]);
+        node_unlock(node, i);
+    }
+    do {
+        archive_hurry(node->archive);
+        while (stored < node->shard_count && archive_stored(node->archive, stored) >= written[stored] && !archive_owes(node->archive))
+            stored++;
+    } while (stored < node->shard_count && rest(a));
+    mem_free(written);
+    bool is_stopped = archive_phase(node->archive) == ARCHIVE_STOPPED;
+    if (is_stopped) apply_error(a, "its keys cannot be written to the object store");
+    return stored == node->shard_count && !is_stopped;
+}
+
+static int64_t count_peers(const struct node *node) {
+    struct member_info *members;
+    int64_t up = 0;
+    for (size_t count = node_list_members(node, &members), i = 1; i < count; i++) up += members[i].status == MEMBER_UP;
+    mem_free(members);
+    return up;
+}
+
+static bool await_peers(struct applier *a, const struct node *node, int64_t seconds) {
+    for (int64_t peers; seconds > 0 && (peers = count_peers(node)); seconds--) {
+        char text[24];
+        struct bytes reply = WRITER_RUN(&a->writer, bytes_str("wait"), bytes_of(text, bytes_from_i64(peers, text)), bytes_str("1000"));
+        if (*reply.data == ':' && reply_take_line(&reply) >= peers) return true;
+        if (!rest(a)) return false;
+    }
+    return true;
+}
+
+/* Returns false if the disk has failed (see import_last_error), or the node stops. */
+static MUST_CHECK bool import_await_durable(struct applier *a) {
+    struct host *h = a->writer.session.host;
+    struct node *node = h->node;
+    bool logs = keeper_config_of(node->keeper)->logs, saves = config_integer(h->config, OPTION_SAVE);
+    writer_flush(&a->writer);
+    if (!await_peers(a, node, logs || saves || node->archive ? PEERS_PATIENCE_S : INT64_MAX)) return false;
+    if (logs) return await_log(a, node->keeper);
+    if (saves) return await_checkpoint(a, node->keeper);
+    if (node->archive) return await_store(a, node);
+    if (!count_peers(node))
+        log_line(LOG_WARNING, "the loaded keys are only in memory, and a restart does not load them again: set save or appendonly");
+    return true;
+}
 
 /* ------------------------------------------------------- in the import's thread */
 
