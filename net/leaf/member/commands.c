@@ -8,7 +8,7 @@
 #include "net/commands/engine/renames.h"
 #include "net/commands/types/memcached_check.h"
 #include "net/leaf/member/leaf_session.h"
-#include "net/leaf/member/messages.h"
+#include "net/leaf/member/leaves_private.h"
 #include "net/leaf/member/values.h"
 #include "net/leaf/wire/commands.h"
 #include "net/options.h"

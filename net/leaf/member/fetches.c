@@ -6,7 +6,7 @@
  *
  * Sessions that may bring large values pause while LANE_LARGE is full. A fetch that could wait behind them is first tried with
  * FETCH_IF_SMALL, in sessions that go on. */
-#include "net/leaf/member/fetches.h"
+#include "net/leaf/member/leaves_private.h"
 
 #include "core/locks.h"
 #include "core/minmax.h"

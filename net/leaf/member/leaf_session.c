@@ -6,7 +6,6 @@
 
 #include "net/commands/engine/permit.h"
 #include "net/leaf/member/leaves_private.h"
-#include "net/leaf/member/order.h"
 #include "net/options.h"
 
 #define KEPT_BYTES 256U

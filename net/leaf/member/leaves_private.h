@@ -2,6 +2,7 @@
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 
+#include "net/commands/engine/dependencies.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/wire/channel.h"
@@ -84,5 +85,22 @@ void leaf_free(struct leaf *leaf);
 /* These two need the leaf's lock. */
 size_t leaf_bytes(const struct leaf *leaf);
 bool leaf_has_new_room(const struct leaf *leaf);
+
+/* The member's end of net/leaf/wire/copies.h. */
+extern const struct member_service copies_member_service;
+
+/* The member's end of LEAF_ORDER. Its frames hold items of net/commands/engine/dependencies.h. */
+
+extern const struct member_service order_member_service;
+
+struct dependencies *leaf_dependencies(const struct leaf *leaf); /* for its sessions */
+
+/* LEAF_MESSAGES on a member (../wire/messages.h): pub/sub, keyspace events and CLIENT TRACKING for the clients of leaves. */
+
+extern const struct member_service messages_member_service;
+
+/* Prepares a leaf session for a forwarded command. `tracks`: its client caches the reply, so invalidations come to the session's outbox.
+ * `writer`: the client's number on the leaf, if it has NOLOOP. */
+void messages_prepare_tracking(struct session *s, bool tracks, uint32_t writer);
 
 #endif

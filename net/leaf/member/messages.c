@@ -1,6 +1,6 @@
 /* One session, the leaf's **listener**, holds its subscriptions and BCAST prefixes. Its messages wait in a backlog while the link is full.
  * If that grows too long, the subscriptions with the most bytes in it end. So a flood on one channel leaves the others their messages. */
-#include "net/leaf/member/messages.h"
+#include "net/leaf/member/leaves_private.h"
 
 #include "core/locks.h"
 #include "core/minmax.h"

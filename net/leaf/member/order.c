@@ -1,7 +1,7 @@
 /* A member keeps those dependencies of a leaf that it has not met, and those of other groups, whose serving node may change.
  *
  * Stability is found in **rounds**. A round begins with a copy of the shards' vectors, and ends with STABLE when all members have them. */
-#include "net/leaf/member/order.h"
+#include "net/leaf/member/leaves_private.h"
 
 #include "core/fifo.h"
 #include "core/minmax.h"

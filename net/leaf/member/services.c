@@ -1,9 +1,7 @@
 /* The services of a member, in the order in which they are called. */
 #include "net/leaf/member/commands.h"
-#include "net/leaf/member/fetches.h"
+#include "net/leaf/member/leaves_private.h"
 #include "net/leaf/member/leaves.h"
-#include "net/leaf/member/messages.h"
-#include "net/leaf/member/order.h"
 
 const struct member_service *const member_services[LEAF_SERVICES] = {
     [LEAF_COPIES] = &copies_member_service,
