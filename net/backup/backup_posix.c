@@ -66,8 +66,7 @@ bool tool_backup(struct tool *t) {
     struct stat old;
     if (lstat(t->path, &old) == 0 && !S_ISREG(old.st_mode)) return tool_fail(t, t->path, bytes_str("it is not a regular file"));
     buf_printf(&name, "%s.unfinished.XXXXXX", t->path);
-    buf_put_byte(&name, 0);
-    char *temporary = (char *)name.data;
+    char *temporary = buf_c_string(&name);
     int fd = mkstemp(temporary);
     bool is_done = fd < 0 ? fail_file(t) : take_pages(t, &taking, fd) && count_keys(t, &taking, temporary);
     is_done = is_done && (rename(temporary, t->path) == 0 || fail_file(t));

@@ -3,6 +3,8 @@
 #include <stdio.h>
 #include <ctype.h>
 
+#include "core/text.h"
+
 #define URL_BYTES_MAX 4096u
 #define USUAL_PORT 6379
 
@@ -13,14 +15,12 @@ static bool take_prefix(struct bytes *text, const char *prefix) {
     return true;
 }
 
-static unsigned hex_digit(uint8_t digit) { return (unsigned)(isdigit(digit) ? digit - '0' : tolower(digit) - 'a' + 10); }
-
 static bool decode(struct bytes text, struct buf *out) {
     for (size_t i = 0; i < text.len; i++) {
         uint8_t byte = text.data[i];
         if (byte == '%') {
             if (text.len - i < 3 || !isxdigit(text.data[i + 1]) || !isxdigit(text.data[i + 2])) return false;
-            byte = (uint8_t)(hex_digit(text.data[i + 1]) << 4 | hex_digit(text.data[i + 2]));
+            byte = (uint8_t)(text_hex_digit(text.data[i + 1]) << 4 | text_hex_digit(text.data[i + 2]));
             i += 2;
         }
         buf_put_byte(out, byte);

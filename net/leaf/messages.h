@@ -20,7 +20,7 @@ struct messages_counts messages_counts(const struct host *h);
 
 /* SUBSCRIBE, PSUBSCRIBE and SSUBSCRIBE on a leaf.
  *
- * The client subscribes at once, which tells the member (messages.c). The command is also forwarded behind that, and the member only checks
+ * The client subscribes at once, which tells the member. The command is also forwarded behind that, and the member only checks
  * it. The confirmations and the client's messages wait for that reply. So a pipeline of subscriptions takes one round trip.
  *
  * Without an upstream, the command waits. It never gets TRYAGAIN, since libraries resubscribe only once for each connection. */

@@ -2,12 +2,7 @@
 #include "net/leaf/upstream_private.h"
 #include "net/options.h"
 
-bool upstream_is_wanted(const struct config *config) {
-    char *list = config_c_string(config, OPTION_UPSTREAM);
-    bool is_wanted = *list;
-    mem_free(list);
-    return is_wanted;
-}
+bool upstream_is_wanted(const struct config *config) { return config_has_text(config, OPTION_UPSTREAM); }
 
 void upstream_addresses_read(struct upstream *u) {
     char *rest = NULL;

@@ -176,10 +176,9 @@ bool copy_goes_on(struct call *call, bool moves, bool *done) {
 }
 
 bool copy_key(struct call *call, struct place *from, struct place *to, bool moves) {
-    if (from->type == KEY_UNKNOWN) {
-        resp_error(call->out, "ERR the value has a type that this version of anneal does not know, so it cannot be copied or renamed here");
-        return false;
-    }
+    if (from->type == KEY_UNKNOWN)
+        return call_fail(call,
+                         "ERR the value has a type that this version of anneal does not know, so it cannot be copied or renamed here");
     struct slices *job = is_worth_slices(from, to) ? slices_begin(call) : NULL;
     if (job) {
         slices_reserve(job, call, from);

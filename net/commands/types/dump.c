@@ -54,8 +54,7 @@ static bool read_options(struct call *call, struct restore_options *o) {
         } else if (bytes_is(word, "freq") && more && o->idle == -1) {
             if (!read_access(call, call->argv[++i], 255, "ERR Invalid FREQ value, must be >= 0 and <= 255", &o->frequency)) return false;
         } else {
-            reply_syntax(call);
-            return false;
+            return call_fail(call, ERROR_SYNTAX);
         }
     }
     return true;
@@ -86,10 +85,7 @@ static void cmd_restore(struct call *call) {
     int64_t ttl, at_ms;
     if (!read_options(call, &o)) return;
     struct place place = call_place(call, call->argv[1]);
-    if (place.key && !o.replace) {
-        resp_error(call->out, "BUSYKEY Target key name already exists.");
-        return;
-    }
+    if (call_fail_if(call, place.key && !o.replace, "BUSYKEY Target key name already exists.")) return;
     const struct rdb_value *value = call->session && call->session->imports ? call->session->imports->restores : NULL;
     if (!read_ttl(call, &ttl) || (!value && !restore_read(call, call->argv[3], &read, &work))) return;
     if (!value) value = &read;

@@ -19,8 +19,7 @@
 static char *path_in(const char *folder, const char *name, const char *suffix) {
     struct buf path = {0};
     buf_printf(&path, "%s/%s%s", folder, name, suffix);
-    buf_put_byte(&path, 0);
-    return (char *)path.data;
+    return buf_c_string(&path);
 }
 
 /* A file in a folder that this process may not enter must not count as absent, nor a link to a volume that is not mounted. */

@@ -50,8 +50,7 @@ static enum applied fail(struct reading *r, const char *why) {
 static enum applied fail_at(struct reading *r, const char *what, uint64_t at, const char *advice) {
     struct buf why = {0};
     buf_printf(&why, "it is %s at byte %llu. %s", what, (unsigned long long)at, advice);
-    buf_put_byte(&why, 0);
-    fail(r, (char *)why.data);
+    fail(r, buf_c_string(&why));
     buf_fini(&why);
     return APPLIED_REFUSED;
 }
