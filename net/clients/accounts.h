@@ -40,7 +40,7 @@ bool accounts_is_name(struct bytes name);
 /* Counts a refusal, and adds it to ACL LOG with the present time. */
 void accounts_deny(struct host *h, struct denial denial);
 
-/* For accounts.c, with `changing` held. Takes over the reference to `user`; NULL deletes the account. `ends_all` closes its
+/* Call it with `changing` held. Takes over the reference to `user`; NULL deletes the account. `ends_all` closes its
  * connections. Returns a reference to the account, or NULL if it was deleted. */
 struct account *accounts_install(struct host *h, struct bytes name, struct user *user, bool ends_all, struct session *by);
 

@@ -3,7 +3,6 @@
 #include "net/leaf/forwarding.h"
 
 #include "core/locks.h"
-#include "core/text.h"
 #include "net/clients/tracking.h"
 #include "net/commands/engine/renames.h"
 #include "net/leaf/blocking.h"

@@ -44,7 +44,8 @@ static int refuse_raw(lua_State *L) {
     return lua_error(L);
 }
 
-void protect(lua_State *L) {
+/* Replaces the table on top of the stack by one that shows the same, and cannot be changed. */
+static void protect(lua_State *L) {
     int real = lua_gettop(L);
     lua_newtable(L);
     lua_createtable(L, 0, 3);

@@ -85,8 +85,6 @@ void put_value(struct vm *vm, struct buf *out);
 void sandbox_open(struct vm *vm);
 /* While a library is loaded, it sees `redis` only, and only some of that. */
 void sandbox_loads(struct vm *vm, bool loads);
-/* Replaces the table on top of the stack by one that shows the same, and cannot be changed. */
-void protect(lua_State *L);
 /* Sets a global variable to the value on top of the stack, and pops it. */
 void set_global(lua_State *L, const char *name);
 

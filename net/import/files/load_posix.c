@@ -21,7 +21,6 @@
 #include "core/order.h"
 #include "core/os_posix.h"
 #include "core/text.h"
-#include "net/commands/engine/final.h"
 #include "net/import/files/peers_posix.h"
 #include "net/import/files/read_posix.h"
 #include "net/options.h"

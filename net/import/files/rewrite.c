@@ -6,7 +6,6 @@
 
 #include "core/minmax.h"
 #include "net/commands/engine/renames.h"
-#include "net/node/reclaim.h"
 #include "net/options.h"
 #include "persist/rdb/export.h"
 

@@ -10,7 +10,6 @@
 
 #include "core/locks.h"
 #include "core/minmax.h"
-#include "core/text.h"
 #include "net/clients/accounts.h"
 #include "net/clients/types.h"
 #include "net/commands/engine/renames.h"

@@ -47,7 +47,7 @@ static bool is_large(const struct rdb_key *k) {
     return size > shard_slice(k->shard) || key_mem_bytes(k->key, 0) > SLICE_BYTES;
 }
 
-bool key_slices_are_needed(const struct rdb_key *key) { return shard_level(key->shard) >= LEVEL_SLICES && is_large(key); }
+static bool key_slices_are_needed(const struct rdb_key *key) { return shard_level(key->shard) >= LEVEL_SLICES && is_large(key); }
 
 struct reading {
     struct key_cursor *cursor;

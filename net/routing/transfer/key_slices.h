@@ -50,7 +50,6 @@ enum packed { PACKED_ALL, PACKED_PART, PACKED_NOTHING /* this release does not k
 enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key, struct buf *out) MUST_CHECK;
 /* For a key that has ended between two slices: appends a record that deletes the part at the target. */
 void key_slices_pack_abort(struct key_cursor *cursor, struct bytes stored_name, struct buf *out);
-bool key_slices_are_needed(const struct rdb_key *key);
 /* Visits the elements of a collection from *cursor on, which starts at 0, until the slice is full. Returns false at the end. */
 bool key_slices_walk(const struct shard *shard, const struct key *key, enum key_type type, uint64_t *cursor,
                      void (*visit)(struct field *field, void *arg), bool (*is_full)(const void *arg), void *arg);
