@@ -189,33 +189,37 @@ static enum status port_set(void *arg, const struct config_pair *pairs, size_t c
     return status;
 }
 
-static bool is_interrupted(void *signals) {
-    struct pollfd fd = {.fd = *(int *)signals, .events = POLLIN};
-    return poll(&fd, 1, 0) > 0;
-}
-
-/* Loads the data of the node. Clients are connected already, and get the error LOADING. */
-static bool load(struct app *a, int signals) {
-    char *dir = option_text(a, OPTION_DIR);
-    health_tick(&a->host);
-    a->durable = durable_open(&a->host, dir, a->cluster_name, is_interrupted, &signals, &a->error);
-    mem_free(dir);
-    return a->durable && consensus_threads_open(a, is_interrupted, &signals);
-}
-
-#define JOIN_LOOK_US 10000
-
 struct joining {
     struct app *app;
     int signals;
 };
 
+static bool has_signal(int signals) { return poll(&(struct pollfd){.fd = signals, .events = POLLIN}, 1, 0) > 0; }
+
+/* Every wait of a start asks this, so a long one shows as a health condition. */
+static bool is_interrupted(void *joining) {
+    struct joining *j = joining;
+    health_tick(&j->app->host);
+    return has_signal(j->signals);
+}
+
+/* Loads the data of the node. Clients are connected already, and get the error LOADING. */
+static bool load(struct app *a, int signals) {
+    char *dir = option_text(a, OPTION_DIR);
+    struct joining j = {a, signals};
+    health_tick(&a->host);
+    a->durable = durable_open(&a->host, dir, a->cluster_name, is_interrupted, &j, &a->error);
+    mem_free(dir);
+    return a->durable && consensus_threads_open(a, is_interrupted, &j);
+}
+
+#define JOIN_LOOK_US 10000
+
 /* Returns false if a signal has come. */
 static bool gossip_briefly(void *joining) {
     struct joining *j = joining;
     replicator_run(j->app->replicator, j->app->node, j->signals, node_now(j->app->node).mono_us + JOIN_LOOK_US);
-    health_tick(&j->app->host);
-    return !is_interrupted(&j->signals);
+    return !is_interrupted(j);
 }
 
 /* Gets the data of the other nodes, or else those of Redis's files. Clients still get the error LOADING. */
@@ -369,7 +373,7 @@ static int run_member(struct app *a, int signals) {
     struct reloader *reloader = reloader_open(a);
     if (!reloader) return complain(a);
     if (is_supervised(a)) a->status = status_thread_open(&a->host);
-    if (!load(a, signals)) return is_interrupted(&signals) ? give_up(a) : complain(a);
+    if (!load(a, signals)) return has_signal(signals) ? give_up(a) : complain(a);
     int code = serve(a, signals);
     reloader_close(reloader);
     peering_names_close(&names);

@@ -95,6 +95,16 @@ def test_nodes_with_a_wrong_join_or_a_wrong_key(tmp_path):
             expect(redis.Redis("127.0.0.1", cluster.ports[0]), cluster.http[0], cluster.nodes[0], words)
 
 
+def test_a_long_load_shows_in_the_log_file_although_no_client_asks():
+    store = ("--object-store", "s3://b/p", "--object-store-endpoint", f"http://127.0.0.1:{free_port()}",
+             "--object-store-access-key-id", "id", "--object-store-secret-access-key", "secret-key")
+    with Cluster(1) as cluster:
+        cluster.nodes[0].stop()
+        cluster.start(0, *store, loaded=False)
+        until(lambda: " # health: not_serving: " in cluster.nodes[0].output())
+        cluster.nodes[0].kill()
+
+
 def test_a_store_that_takes_no_writes(tmp_path):
     with Web(1, "--object-store", f"file://{tmp_path}/store") as cluster:
         c = client(cluster, 0)
