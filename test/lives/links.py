@@ -46,16 +46,18 @@ def far_nodes(life: Any) -> list[Any]:
     return [node for node in life.nodes if node.region() == life.plan.far_region]
 
 
-def expect_within(life: Any, link_bytes: float, what: str, behind: Callable[[], Any]) -> None:
-    """`behind` must come to name nothing before the link has carried so many more bytes."""
+def expect_within(life: Any, link_bytes: float, what: str, behind: Callable[[], Any], load: float = 0) -> None:
+    """`behind` must come to name nothing before the link has carried so many more bytes. While the machine stalls, a node may get no
+    further, and new writes take the share `load` of the link."""
     def is_over() -> bool:
         life.check()
-        used, late = carried(life) - before, behind()
+        stalled_s = sum(ended - began for began, ended in life.stalls[stalls:])
+        used, late = carried(life) - before - int(stalled_s * load * life.plan.link_bytes_per_s), behind()
         if late and used > link_bytes:
             raise RuntimeError(f'{what}: still behind after {used} bytes on the link, of {link_bytes:.0f} allowed: {late}')
         return not late
 
-    before = carried(life)
+    before, stalls = carried(life), len(life.stalls)
     until(life.patience_s, is_over, lambda: f'{what}: still behind: {behind()}')
     life.note(f'{what}: {carried(life) - before} bytes on the link, of {link_bytes:.0f} allowed')
 
@@ -152,7 +154,7 @@ def region_catches_up(life: Any, rng: random.Random) -> None:
         waiting, began = far_nodes(life), time.monotonic()
         life.cut_off(waiting, rng.uniform(3, 6), visit)
         tokens = {node: node.ask('ANNEAL', 'TOKEN') for node in life.nodes}
-        expect_within(life, (2 * (time.monotonic() - began) + 5) * life.plan.link_bytes_per_s, 'catch-up', behind)
+        expect_within(life, (2 * (time.monotonic() - began) + 5) * life.plan.link_bytes_per_s, 'catch-up', behind, 2 * CATCH_UP_LOAD)
 
 
 def during_overload(event: Event) -> Event:

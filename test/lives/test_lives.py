@@ -953,7 +953,7 @@ def test_an_article_may_be_missed_while_it_travels_but_its_predecessor_is_not_se
 @pytest.mark.parametrize('counts, passes', [([0, 100, 5000, 5000], True), ([0, 101], False)])
 def test_only_bytes_that_a_link_carried_before_a_node_was_asked_count_against_it(monkeypatch, counts, passes):
     monkeypatch.setattr(links, 'carried', lambda _, rest=iter(counts): next(rest))
-    life = types.SimpleNamespace(patience_s=60, check=lambda: None, note=print)
+    life = types.SimpleNamespace(patience_s=60, check=lambda: None, note=print, stalls=[], plan=mock.Mock(link_bytes_per_s=1))
     with contextlib.nullcontext() if passes else pytest.raises(RuntimeError, match='after 101 bytes'):
         links.expect_within(life, 100, 'logouts', [[], ['n1']].pop)
 
