@@ -22,7 +22,7 @@ CAUSES = {'not_serving': 'start outage overload', 'refused_writes': 'errors disk
           'failing_ssd': 'errors', 'failing_commands': 'errors start outage uplink', 'failing_join': 'outage', 'members_down': 'outage',
           'voters_down': 'outage overload lost_voter', 'region_behind': 'outage overload', 'store_behind': 'store disk outage stall',
           'waiting_rule': 'start outage rule', 'low_format_level': 'old', 'dropped_fills': 'outage overload',
-          'differing_options': 'rule'}
+          'differing_options': 'rule outage'}
 
 
 @functools.cache
