@@ -54,6 +54,7 @@ def test_exec_answers_nil_if_a_watched_key_has_moved(nodes, before, after):
     ask = asks[moved[0]]
     assert ask("WATCH", jobs[0]) and execute(ask, f"INCR {jobs[0]}") == [2]
     assert ask("WATCH", "lock:a") and "both kinds" in execute(ask, "INCR page")
+    assert ask("PING") == "PONG"  # the refused EXEC has ended the transaction
 
 
 def test_unrevoke_covers_revocations_that_move_between_its_parts(nodes):

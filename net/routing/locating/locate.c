@@ -178,6 +178,11 @@ static struct buf begin_error(const struct call *call, const char *code) {
     return text;
 }
 
+static void end_error(struct call *call, struct buf *text) {
+    resp_error_taken(call->out, text);
+    if (call_is_exec(call)) transaction_discard(call->session);
+}
+
 void locate_refuse_mixed(struct call *call, const struct location *s) {
     const struct example *decided = &s->of[KEYS_DECIDED], *merged = &s->of[KEYS_MERGED];
     struct buf text = begin_error(call, "ERR");
@@ -190,7 +195,7 @@ void locate_refuse_mixed(struct call *call, const struct location *s) {
     if (!is_same) put_example(&text, merged, "merged");
     buf_put_str(&text, "; one command, transaction or script cannot use both kinds (decided-keys, decided-databases)");
     if (call->session->imports) call->session->imports->has_mixed_keys = true;
-    resp_error_taken(call->out, &text);
+    end_error(call, &text);
 }
 
 void locate_refuse_local_only(struct call *call, const struct location *s) {
@@ -199,7 +204,7 @@ void locate_refuse_local_only(struct call *call, const struct location *s) {
     if (is_decided) put_example(&text, &s->of[KEYS_DECIDED], "decided");
     buf_printf(&text, "%s, so the transaction runs %s, and '%s' cannot be part of it", is_decided ? "" : "its keys are in another group",
                is_decided ? "at the leader" : "there", s->local_only->name);
-    resp_error_taken(call->out, &text);
+    end_error(call, &text);
 }
 
 void locate_refuse_other(struct call *call, const struct location *s, enum key_kinds other) {
@@ -212,14 +217,14 @@ void locate_refuse_other(struct call *call, const struct location *s, enum key_k
         buf_put_str(&text, ", and this script runs on decided keys; a script cannot use both kinds");
     else
         buf_put_str(&text, ", and this script runs on merged keys; pass a decided key in KEYS, and use no other kind");
-    resp_error_taken(call->out, &text);
+    end_error(call, &text);
 }
 
 void locate_refuse_changing(struct call *call) {
     struct buf text = begin_error(call, "TRYAGAIN");
     buf_put_str(&text,
                 "keys are moving to or from the voters, after a change of decided-keys or decided-databases; see the leader's log file");
-    resp_error_taken(call->out, &text);
+    end_error(call, &text);
 }
 
 static const char *other_remedy(const struct call *call, const struct command *c) {
@@ -239,7 +244,7 @@ void locate_refuse_keys(struct call *call, const struct command *c, const struct
     if (c != call->command) buf_printf(&text, " of '%s'", c->name);
     buf_printf(&text, " are in different groups%s; give keys that are used together one {tag}%s",
                keys->has_other_slots ? "" : " while their slot moves", other_remedy(call, c));
-    resp_error_taken(call->out, &text);
+    end_error(call, &text);
 }
 
 void locate_refuse_cross_group(struct call *call, const struct location *s) {
@@ -256,5 +261,5 @@ void locate_refuse_cross_group(struct call *call, const struct location *s) {
     } else {
         buf_put_str(&text, "the watched keys and those of the transaction are in different groups; give them one {tag}");
     }
-    resp_error_taken(call->out, &text);
+    end_error(call, &text);
 }
