@@ -16,7 +16,7 @@ enum {
     LEVEL_FAR_LINKS = 3,       /* between regions: traffic classes, flow control, resumed answers, one sender of a large key */
     LEVEL_FAR_GHOSTS = 3,      /* a delta for another region may have ghosts, whose values are fetched later */
     LEVEL_EXPRESS = 3,         /* logouts and purges overtake other writes */
-    LEVEL_CLOCK_TABLES = 3,    /* member tables measure clocks, instead of digests */
+    LEVEL_CLOCK_TABLES = 3,    /* CLOCK messages measure clocks, instead of member tables and digests */
     LEVEL_GRACE = 3,           /* a member that returns within its grace period keeps its writes */
     LEVEL_MESSAGE_ORDER = 3,   /* a published message names the writes that must arrive before it */
     LEVEL_DELTA_BASES = 3,     /* a change names the write that began its key */
