@@ -18,6 +18,7 @@ const struct metric_table removal_metrics = METRIC_TABLE("removed_", REMOVAL_REA
 struct removal_log {
     struct removal_counts *counts;
     uint32_t room; /* entries of each ring */
+    unsigned halvings;
     struct ring {
         struct removed_key *at; /* NULL until the first entry */
         uint32_t next, count;
@@ -54,10 +55,21 @@ struct removal_stats removal_stats(const struct removal_counts *counts) {
 
 /* ---------------------------------------------------------------- recording */
 
+static void halve(struct removal_log *log) {
+    for (struct ring *ring = log->rings; ring < log->rings + REMOVAL_RINGS; ring++) {
+        while (ring->count) ring->forgotten_ms = max_i64(ring->forgotten_ms, ring->at[--ring->count].at_ms);
+        mem_free(ring->at);
+        *ring = (struct ring){.forgotten_ms = ring->forgotten_ms};
+    }
+    log->room -= log->room / 2;
+    log->halvings++;
+}
+
 static void add(struct removal_log *log, unsigned class, struct removed_key one, uint64_t keys) {
     struct ring *ring = &log->rings[class % HAS_USER];
     struct lanes *lanes = &log->counts->lanes;
     if (class & HAS_USER && log->counts->sign) log->counts->sign(&one);
+    while (log->halvings < atomic_load_explicit(&log->counts->halvings, memory_order_relaxed)) halve(log);
     if (!ring->at) ring->at = mem_alloc(log->room * sizeof *ring->at);
     if (ring->count < log->room)
         ring->count++;

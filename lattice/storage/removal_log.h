@@ -61,6 +61,7 @@ struct removed_key {
 
 /* Shared by the shards of a node. Any thread. */
 struct removal_counts {
+    atomic_uint halvings;                  /* any thread may raise it. Each log then shrinks so often, and forgets its entries */
     struct lanes lanes;                    /* a word for each reason */
     void (*sign)(struct removed_key *one); /* adds the command that this thread runs; may be NULL */
 };

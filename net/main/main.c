@@ -186,6 +186,7 @@ static enum status port_set(void *arg, const struct config_pair *pairs, size_t c
     enum status status = a->tls ? tls_set_options(a->tls, pairs, count, failed, error) : config_set(a->config, pairs, count, failed, error);
     if (status == STATUS_OK) listeners_follow_options(a);
     logfile_follow_options(a->config);
+    start_fit_removal_log(a);
     return status;
 }
 

@@ -139,6 +139,10 @@ static uint64_t removal_log_bytes(const struct app *a) {
     return (uint64_t)(wanted ? wanted : maxmemory ? min_i64(1 + maxmemory / 128, 64 << 20) : 8 << 20);
 }
 
+void start_fit_removal_log(struct app *a) {
+    while (a->node->removal_bytes >> a->node->removals.halvings > removal_log_bytes(a)) a->node->removals.halvings++;
+}
+
 bool start_node(struct app *a) {
     uint64_t given, id;
     char *dir = option_text(a, OPTION_DIR);

@@ -111,6 +111,16 @@ def test_the_history_has_a_fixed_size_and_eviction_does_not_push_out_a_logout():
         assert "no node remembers a removal. The nodes remember all deletes since" in report(c, "logout")[0]
 
 
+def test_the_history_shrinks_when_maxmemory_is_set_later():
+    with Cluster(1, "--shards", "1") as cluster:
+        c = client(cluster, 0)
+        assert c.set("logout", 1) and c.delete("logout")
+        c.config_set("maxmemory", "32mb")
+        c.eval("for i = 1, 5000 do redis.call('SET', i, 1) redis.call('DEL', i) end", 0)
+        assert own(c, "5000")["removed"] == "deleted" and "removed" not in own(c, "1")
+        assert "no node remembers a removal. The nodes remember all deletes since" in report(c, "logout")[0]
+
+
 def test_groups_and_decided_keys():
     with grouped("aab") as (_, (a, _, b)):
         key = key_in(0, 2)
