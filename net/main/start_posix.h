@@ -47,7 +47,8 @@ uint32_t start_thread_count(const struct app *a);
 void wake_sessions(void *app); /* lets parked sessions try again, also those of leaves */
 /* Needs the replicator and the address. False: a->error says why. */
 bool start_node(struct app *a);
-void start_fit_removal_log(struct app *a); /* shrinks it after maxmemory was lowered, since it counts towards the memory bound */
+/* Shrinks the log after maxmemory was lowered, since the log counts towards the memory bound. */
+void start_fit_removal_log(struct app *a);
 bool start_check(struct app *a); /* for check_config; needs the address */
 
 /* check_posix.c: anneal-server --check-config. It does not listen, dial, lock or write, so it may run beside a node. */
