@@ -24,6 +24,13 @@ class LeafClient(Client):
     def takes(self, job: Any) -> bool:
         return getattr(getattr(job, '__self__', None), 'runs_on_leaves', False)
 
+    def ask(self, kind: str, key: str, commands: list[list[Any]], meaning: Any = lambda reply: reply, value: Any = None,
+            ttl_s: float | None = None, db: int = 0) -> Any:
+        """A read is judged as one of the upstream, so no copy may answer it. With TOUCH, a leaf forwards the transaction."""
+        if kind != 'read':
+            return super().ask(kind, key, commands, meaning, value, ttl_s, db)
+        return super().ask(kind, key, [*commands, ['TOUCH', commands[0][1]]], lambda *replies: meaning(*replies[:-1]), value, ttl_s, db)
+
     def new_op(self, kind: str, key: str, value: Any, ttl_s: float | None) -> Op:
         now, uplink = time.monotonic(), self.node.uplink
         dial = (uplink.dials_since(now) or uplink.dials[-1:])[0]
