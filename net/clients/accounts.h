@@ -1,4 +1,4 @@
-/* The users of a host, and how they change: by commands, by options and files (user_files.h), and by other nodes (accounts.c).
+/* The users of a host, and how they change: by commands, by options and files (user_files.h), and by other nodes.
  *
  * A change applies from the next command of each client. Connections end if their user is deleted, or loses the right to a subscribed
  * channel. Any thread may call these functions, with no shard locked. `by` is the client that asks for a change, or NULL. */

@@ -1,5 +1,5 @@
 /* Roles: services that hand out credentials for some hours. These functions write their addresses and read their answers, without
- * clock or network. renewal_s3.h asks them. */
+ * clock or network. renewal_s3.c asks them. */
 #ifndef ANNEAL_PERSIST_STORE_ROLE_H
 #define ANNEAL_PERSIST_STORE_ROLE_H
 

@@ -3,7 +3,7 @@
  * merged keys are still counted and flushed, but KEYS and SCAN fail if they may miss a decided key.
  *
  * A key that moves between two groups may be missed by both. So KEYS, FLUSHALL and FLUSHDB make a second round while slots move. SCAN asks
- * one destination in each call (fan_out.c). */
+ * one destination in each call. */
 #ifndef ANNEAL_NET_ROUTING_CROSS_GROUP_FAN_OUT_H
 #define ANNEAL_NET_ROUTING_CROSS_GROUP_FAN_OUT_H
 
