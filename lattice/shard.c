@@ -58,7 +58,7 @@ static void shard_clear(struct shard *shard) {
     buf_fini(&shard->doubted_notes);
     buf_fini(&replication_of(shard)->planned_resets);
     buf_fini(&replication_of(shard)->refills.hashes);
-    buf_fini(&cache_of(shard)->uses.untold);
+    buf_fini(&cache_of(shard)->uses.unsent);
     due_fini(&cache_of(shard)->due);
     vclock_fini(&replication_of(shard)->forgotten);
     context_fini(&shard->context);
@@ -196,7 +196,7 @@ void shard_unlock(struct shard *shard) {
     if (replication_of(shard)->planned_resets.len) fold_add_floors(shard);
     if (shard->config.total && has_changed(shard)) tell_total(shard);
     replication_of(shard)->clock_held = false;
-    if (cache_of(shard)->told) release_watched(shard);
+    if (cache_of(shard)->last_tracked) release_watched(shard);
     else release(shard);
 }
 

@@ -38,15 +38,15 @@ static int64_t guess(const struct gossip *g, int64_t least_ms, int64_t most_ms) 
     return g->time.own_ms > most_ms ? least_ms : max_i64(g->time.own_ms, least_ms);
 }
 
-static void take_least(const struct gossip *g, struct clock_heard *c, int64_t least_ms, bool told) {
+static void take_least(const struct gossip *g, struct clock_heard *c, int64_t least_ms, bool is_indirect) {
     if (!c->known) c->offset_ms = g->time.own_ms;
     c->least_ms = least_ms;
-    bool is_new = least_ms - c->offset_ms > CLOCK_AGREE_MS || (c->told && !told && !clock_is_doubted(c));
+    bool is_new = least_ms - c->offset_ms > CLOCK_AGREE_MS || (c->is_indirect && !is_indirect && !clock_is_doubted(c));
     c->offset_ms = is_new ? guess(g, least_ms, least_ms + CLOCK_AGREE_MS) : max_i64(c->offset_ms, least_ms);
     c->known = c->known || !clock_is_doubted(c);
     c->heard = true;
     c->heard_us = g->now.mono_us;
-    c->told = told;
+    c->is_indirect = is_indirect;
 }
 
 /* Applies the upper bound: the last message was written after `asked_us`. */
@@ -94,8 +94,8 @@ static bool is_due(const struct gossip *g, const struct member *m, int64_t about
 bool clocks_ask(struct gossip *g, struct member *m) {
     struct clock_heard *c = &m->clock;
     struct wire_writer w;
-    bool by_digest = gossip_level(g) < LEVEL_CLOCK_TABLES, by_table = by_digest || c->told_gap_ms > CLOCK_STEADY_MS;
-    if (!is_due(g, m, max_i64(c->told ? 0 : gap_ms(g, c), c->told_gap_ms), by_table) || !member_is_heard(g, m)) return false;
+    bool by_digest = gossip_level(g) < LEVEL_CLOCK_TABLES, by_table = by_digest || c->reported_gap_ms > CLOCK_STEADY_MS;
+    if (!is_due(g, m, max_i64(c->is_indirect ? 0 : gap_ms(g, c), c->reported_gap_ms), by_table) || !member_is_heard(g, m)) return false;
     c->asked_us = g->now.mono_us;
     uint64_t token = token_base(g) + (uint64_t)c->asked_us;
     if (by_table) {
@@ -165,7 +165,7 @@ void clock_read(struct gossip *g, struct wire_reader *r, struct member *from) {
 
 /* Omits members that are down: a starting node assumes that all are up. */
 static bool tells_of(const struct gossip *g, const struct member *m) {
-    return m->clock.known && !m->clock.told && !clock_is_doubted(&m->clock) && member_status_of(g, m) < MEMBER_DOWN;
+    return m->clock.known && !m->clock.is_indirect && !clock_is_doubted(&m->clock) && member_status_of(g, m) < MEMBER_DOWN;
 }
 
 void clocks_write(const struct gossip *g, struct wire_writer *w) {
@@ -183,7 +183,7 @@ void clocks_write(const struct gossip *g, struct wire_writer *w) {
 /* Returns the gap that justifies a query. A newly found member will soon send its own clock. */
 static int64_t hear_of(const struct gossip *g, struct member *m, int64_t least_ms, int64_t asked_us) {
     struct clock_heard *c = &m->clock;
-    if (c->known && !c->told && g->now.mono_us - c->heard_us < SILENT_MS * MS) return 0;
+    if (c->known && !c->is_indirect && g->now.mono_us - c->heard_us < SILENT_MS * MS) return 0;
     take_least(g, c, least_ms, true);
     if (asked_us) take_most(g, c, asked_us);
     return clock_is_doubted(c) || g->now.mono_us - m->found_us >= g->config.suspect_ms * MS ? gap_ms(g, c) : 0;
@@ -200,7 +200,7 @@ void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered) {
         struct member *m = r->bad ? NULL : member_find(g, replicas_id(g->config.replicas, replica));
         if (m) widest_ms = max_i64(widest_ms, hear_of(g, m, least_ms, asked_us));
     }
-    if (from) from->clock.told_gap_ms = widest_ms;
+    if (from) from->clock.reported_gap_ms = widest_ms;
     if (from && asked_us) from->clock.owes_digest = gossip_level(g) < LEVEL_CLOCK_TABLES; /* at level 3, a table may overtake a digest */
     time_settle(g);
 }

@@ -10,14 +10,14 @@
 /* An offset says by how much a member's wall clock is ahead of this node's monotonic clock. */
 struct clock_heard {
     bool heard, known; /* heard: a message carried the clock; known: offset_ms is more than a guess */
-    bool told;         /* learned from other members */
+    bool is_indirect;  /* learned from other members */
     int64_t offset_ms;
     int64_t least_ms, heard_us; /* the lower bound that the last message gave, and when */
 
-    int64_t told_gap_ms; /* by how much the clocks in the member's last table looked behind */
-    int64_t asked_us;    /* when the member was last asked for its clock; 0: never */
-    int64_t answered_us; /* the send time of the last answered request */
-    bool owes_digest;    /* the member answered by a table; the digest with its clock follows */
+    int64_t reported_gap_ms; /* by how much the clocks in the member's last table looked behind */
+    int64_t asked_us;        /* when the member was last asked for its clock; 0: never */
+    int64_t answered_us;     /* the send time of the last answered request */
+    bool owes_digest;        /* the member answered by a table; the digest with its clock follows */
 };
 
 /* True if the last message was late by more than a second, or the clock was set back. An answer will tell which. */

@@ -21,7 +21,7 @@ bool copies_may_dial(struct gossip *g, struct bytes table) {
 /* Releases before 0.5.0 do not tell their store. */
 static bool has_other_store(const struct gossip *g, struct replica_id sender, const struct sender_info *info) {
     if (info->tells_store) return info->store && g->config.store && info->store != g->config.store;
-    return !info->process.told ||
+    return !info->process.is_known ||
            process_is_senior(info->process.started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
 }
 
@@ -34,7 +34,7 @@ bool copies_admit(struct gossip *g, struct replica_id sender, const struct sende
                     gossip_node_name(sender.node, info->address).text, g->config.restores ? "this node" : "it");
     if (g->config.restores && !g->own.joined) g->copies.original_us = g->now.mono_us;
     foreign_look(g);
-    if (info->process.told && info->asks & ASKS_ANSWER) calls_make(g, info->address, &(struct notice){0});
+    if (info->process.is_known && info->asks & ASKS_ANSWER) calls_make(g, info->address, &(struct notice){0});
     return false;
 }
 

@@ -68,9 +68,9 @@ static void read_notice(struct gossip *g, const struct notice *notice) {
 
 static void meet_own_duplicate(struct gossip *g, struct replica_id other, const struct sender_info *info) {
     const struct process *p = &info->process;
-    if (p->told && p->home == g->config.home) return; /* a late frame of an earlier process */
+    if (p->is_known && p->home == g->config.home) return; /* a late frame of an earlier process */
     bool yields =
-        p->told && !(p->flags & SENDER_HELD) &&
+        p->is_known && !(p->flags & SENDER_HELD) &&
         (g->duplicate.held || process_is_senior(p->started_us, other.incarnation, duplicate_started_us(g), g->config.self.incarnation));
     if (yields)
         hold(g, info->address);
@@ -102,10 +102,10 @@ static void look_at_past(struct gossip *g) {
 
 void duplicate_tick(struct gossip *g) {
     struct own_duplicate *t = &g->duplicate;
-    int64_t told_us = t->last_us - t->first_us;
+    int64_t noticed_us = t->last_us - t->first_us;
     look_at_past(g);
-    if (!t->held || told_us >= g->config.down_ms * MS) return;
-    if (g->now.mono_us - t->last_us >= g->config.suspect_ms * MS + told_us) {
+    if (!t->held || noticed_us >= g->config.down_ms * MS) return;
+    if (g->now.mono_us - t->last_us >= g->config.suspect_ms * MS + noticed_us) {
         t->held = false;
         t->lapsed_us = g->now.mono_us;
         gossip_note(g, "the other process with the node id %016llx is no longer reachable, so this one takes its place",
@@ -150,11 +150,11 @@ static bool is_former(const struct member *m, struct replica_id id) {
  * since it need not win them. */
 static bool was_there_first(const struct gossip *g, const struct member *m, struct replica_id other, const struct process *p) {
     const struct process *before = &m->duplicate.former.process;
-    int64_t started_us = is_former(m, other) && before->told && before->started_us < p->started_us && !(before->flags & SENDER_HELD)
+    int64_t started_us = is_former(m, other) && before->is_known && before->started_us < p->started_us && !(before->flags & SENDER_HELD)
                              ? before->started_us
                              : p->started_us;
-    if (!p->told || p->flags & SENDER_HELD) return false;
-    if (!m->process.told) return is_former(m, other);
+    if (!p->is_known || p->flags & SENDER_HELD) return false;
+    if (!m->process.is_known) return is_former(m, other);
     return process_is_senior(started_us, is_alive(g, m) ? other.incarnation : UINT64_MAX, m->process.started_us, m->id.incarnation);
 }
 
@@ -175,7 +175,7 @@ bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct se
     const struct process *p = &info->process;
     struct member *m = member_of_node(g, sender.node);
     if (!g->config.home) return true;
-    if (p->told && info->notice.kind) {
+    if (p->is_known && info->notice.kind) {
         read_notice(g, &info->notice);
         return false;
     }
@@ -191,7 +191,7 @@ bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct se
         return true;
     }
     bool shares_address = m && address_is_same(m->address, info->address);
-    bool is_restart = m && (p->told && m->process.told ? p->home == m->process.home : shares_address);
+    bool is_restart = m && (p->is_known && m->process.is_known ? p->home == m->process.home : shares_address);
     if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, info);
     if (!m || is_restart || !is_alive(g, m)) return !(p->flags & SENDER_HELD);
     tell_member(g, m, false, sender, info->address);
@@ -203,15 +203,16 @@ bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct se
 /* The rules of duplicate_admit, for a member known only through other nodes. */
 static bool has_former_yielded(const struct member *m, const struct sender_info *info) {
     const struct process *former = &m->duplicate.former.process;
-    if (!former->told || m->process.flags & SENDER_HELD) return false;
+    if (!former->is_known || m->process.flags & SENDER_HELD) return false;
     return former->flags & SENDER_HELD || (info->rival == m->duplicate.former.incarnation &&
                                            process_is_senior(m->process.started_us, m->id.incarnation, former->started_us, info->rival));
 }
 
-void duplicate_heard(struct member *m, const struct sender_info *info) {
+void duplicate_note_table(struct member *m, const struct sender_info *info) {
     int64_t started_us = m->process.started_us;
-    bool is_late = m->process.told && started_us < info->process.started_us && !((m->process.flags | info->process.flags) & SENDER_HELD);
-    if (!info->process.told) return;
+    bool is_late =
+        m->process.is_known && started_us < info->process.started_us && !((m->process.flags | info->process.flags) & SENDER_HELD);
+    if (!info->process.is_known) return;
     m->process = info->process;
     if (is_late) m->process.started_us = started_us;
     if (m->duplicate.former.process.home == m->process.home) m->duplicate.former.incarnation = 0; /* the directory's lock was free */
@@ -236,7 +237,7 @@ bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct
 /* A restart in the same directory clears `former` with the new process's first table. */
 bool duplicate_in_grace(const struct gossip *g, const struct member *m) {
     if (!m->duplicate.former.incarnation || !m->duplicate.former.until_us || g->now.mono_us < m->duplicate.former.until_us) return false;
-    return m->duplicate.former.process.told && m->process.told && !g->config.is_mesh && gossip_level(g) >= LEVEL_GRACE;
+    return m->duplicate.former.process.is_known && m->process.is_known && !g->config.is_mesh && gossip_level(g) >= LEVEL_GRACE;
 }
 
 bool duplicate_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {

@@ -32,9 +32,9 @@ struct own_duplicate {
 struct member;
 int64_t duplicate_started_us(const struct gossip *g);
 bool duplicate_admit(struct gossip *g, struct replica_id sender,
-                     const struct sender_info *info) MUST_CHECK;        /* false: drop the sender's table */
-void duplicate_heard(struct member *m, const struct sender_info *info); /* the member has sent its table */
-void duplicate_stranger(struct gossip *g, struct replica_id sender);    /* a process that is not a member has sent a frame */
+                     const struct sender_info *info) MUST_CHECK;             /* false: drop the sender's table */
+void duplicate_note_table(struct member *m, const struct sender_info *info); /* the member has sent its table */
+void duplicate_stranger(struct gossip *g, struct replica_id sender);         /* a process that is not a member has sent a frame */
 bool duplicate_shield(const struct gossip *g, const struct member *m, struct bytes address); /* true: ignore gossip about this address */
 /* True: the process takes over the record, whatever its epoch. */
 bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct replica_id id);

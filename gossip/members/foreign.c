@@ -10,7 +10,7 @@
 
 #include "gossip/members/state.h"
 
-static bool is_heard(const struct gossip *g, const struct foreigner *f) {
+static bool is_reachable(const struct gossip *g, const struct foreigner *f) {
     return f->heard_us && g->now.mono_us - f->heard_us < g->config.down_ms * MS;
 }
 
@@ -46,7 +46,7 @@ static bool has_senior_member(const struct gossip *g, const struct foreigner *f)
 
 static bool strands(const struct gossip *g, const struct foreigner *f) {
     bool upgraded = gossip_level(g) > LEVEL_FIRST && !g->levels.founded;
-    if (!is_heard(g, f) || (upgraded && f->version < seal_version(gossip_level(g)))) return false;
+    if (!is_reachable(g, f) || (upgraded && f->version < seal_version(gossip_level(g)))) return false;
     return f->epoch < g->levels.started_ms && !has_senior_member(g, f);
 }
 
@@ -82,7 +82,7 @@ const struct unfit_text *unfit_text(enum unfit unfit) {
 
 bool foreign_is_heard(const struct gossip *g) {
     for (uint32_t i = 0; i < FOREIGNERS_MAX; i++)
-        if (is_heard(g, &g->foreign.nodes[i])) return true;
+        if (is_reachable(g, &g->foreign.nodes[i])) return true;
     return false;
 }
 
@@ -148,7 +148,7 @@ static struct foreigner *entry_of(struct gossip *g, struct replica_id id) {
     for (uint32_t i = 0; i < FOREIGNERS_MAX; i++) {
         struct foreigner *f = &g->foreign.nodes[i];
         if (f->heard_us && f->id.node == id.node) return f;
-        if (!spare && !is_heard(g, f)) spare = f;
+        if (!spare && !is_reachable(g, f)) spare = f;
     }
     return spare;
 }
@@ -159,7 +159,7 @@ static void note_sender(struct gossip *g, struct replica_id id, unsigned version
     struct buf text = {0};
     g->foreign.any = true;
     if (!f) return;
-    if (!is_heard(g, f) || replica_id_compare(f->id, id) != 0) {
+    if (!is_reachable(g, f) || replica_id_compare(f->id, id) != 0) {
         bool at_once = !g->own.begun || g->now.mono_us - g->own.since_us < g->config.down_ms * MS;
         *f = (struct foreigner){.id = id, .epoch = at_once ? g->levels.started_ms - 1 : UINT64_MAX};
     }
@@ -181,7 +181,7 @@ static void note_sender(struct gossip *g, struct replica_id id, unsigned version
 void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) {
     struct sender_info info;
     bool has_sender_info = sender_info_of_message(g, message, &info);
-    if (has_sender_info && version < seal_version(LEVEL_FIRST) && levels_are_told(info.asks))
+    if (has_sender_info && version < seal_version(LEVEL_FIRST) && levels_are_announced(info.asks))
         return; /* a node of this release looks for 0.0.1 */
     g->stats.frames_version++;
     note_sender(g, sender, version, has_sender_info ? &info : NULL);

@@ -148,7 +148,7 @@ static void clash(struct gossip *g, struct replica_id sender, const struct sende
     if (yields || is_time_to_note(g, &g->groups.noted_us)) note_clash(g, sender, info, why);
     if (yields)
         give_way(g);
-    else if (info->process.told && info->asks & ASKS_ANSWER)
+    else if (info->process.is_known && info->asks & ASKS_ANSWER)
         calls_make(g, info->address, &(struct notice){0});
 }
 
@@ -190,5 +190,5 @@ bool groups_suspect(struct gossip *g, struct replica_id sender) {
 }
 
 bool groups_await_mesh(const struct gossip *g) {
-    return *g->config.group && !g->config.is_mesh && (!g->groups.mesh.told || g->groups.mesh.awaited);
+    return *g->config.group && !g->config.is_mesh && (!g->groups.mesh.has_joined || g->groups.mesh.awaited);
 }

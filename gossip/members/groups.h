@@ -26,9 +26,9 @@ struct groups {
     _Atomic int64_t couple_us; /* when to couple the instances even without news */
     bool other_answered;       /* `join` has answered in the other gossip */
     struct mesh_news {
-        bool told;    /* the mesh has joined */
-        bool awaited; /* a member of this group is up only in the mesh */
-        bool several; /* there are other groups */
+        bool has_joined; /* the mesh has joined */
+        bool awaited;    /* a member of this group is up only in the mesh */
+        bool several;    /* there are other groups */
         enum unfit unfit;
     } mesh;
 };

@@ -169,7 +169,7 @@ void joins_answered(struct gossip *g, uint64_t token, struct replica_id sender) 
 }
 
 /* A member's table counts as an answer from its address, since the join link may take seconds to retry. */
-void joins_heard(struct gossip *g, const struct member *m) {
+void joins_note_table(struct gossip *g, const struct member *m) {
     EACH_ENTRY(e, g) {
         if (!e->is_self && address_is_same(e->text, m->address)) e->answered = true;
         EACH_JOIN(j, e) {

@@ -36,7 +36,7 @@ unsigned levels_highest_of(uint64_t asks) {
     return highest ? highest : LEVEL_FIRST;
 }
 
-bool levels_are_told(uint64_t asks) { return (uint8_t)(asks >> HIGHEST_SHIFT) != 0; }
+bool levels_are_announced(uint64_t asks) { return (uint8_t)(asks >> HIGHEST_SHIFT) != 0; }
 
 unsigned gossip_level(const struct gossip *g) { return atomic_load(&g->levels.now); }
 
@@ -87,12 +87,12 @@ void levels_read(struct gossip *g, struct member *from, uint64_t asks) {
     from->levels.highest = levels_highest_of(asks);
     from->levels.origin = origin <= ORIGIN_NEW ? (enum origin)origin : ORIGIN_UNKNOWN;
     if (from->levels.highest == LEVEL_FIRST) g->levels.met_older = true;
-    joins_heard(g, from);
+    joins_note_table(g, from);
     g->levels.next_us = 0;
 }
 
 /* Returns a reachable member that does not support the level, or NULL. */
-static const struct member *heard_below(const struct gossip *g, unsigned level) {
+static const struct member *reachable_below(const struct gossip *g, unsigned level) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (member_counts(m) && m->levels.highest && m->levels.highest < level && member_is_heard(g, m)) return m;
@@ -112,7 +112,7 @@ static unsigned common_level(const struct gossip *g, unsigned most) {
 /* A process that was never seen at this cluster's level may have founded a cluster of its own while it was partitioned. Following it would
  * shut out the members that run an older release. */
 bool levels_follow(struct gossip *g, const struct member *from, unsigned level) {
-    const struct member *older = heard_below(g, level);
+    const struct member *older = reachable_below(g, level);
     if (older && g->own.joined && !(from && from->levels.highest)) {
         if (!g->levels.noted_apart_us || g->now.mono_us - g->levels.noted_apart_us >= g->config.down_ms * MS) {
             g->levels.noted_apart_us = g->now.mono_us;
@@ -321,7 +321,7 @@ void levels_teach_mesh(struct gossip *g, const struct level_outlook *group) {
     bool is_news = g->levels.origin != group->origin;
     g->levels.origin = group->origin;
     g->levels.founded = group->founded && group->level > LEVEL_SECOND;
-    if (!heard_below(g, group->level)) raise_level(g, group->level, "its group has that level");
+    if (!reachable_below(g, group->level)) raise_level(g, group->level, "its group has that level");
     if (is_news && gossip_level(g) < LEVEL_HIGHEST) tell_all(g);
 }
 

@@ -602,8 +602,8 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     if (!g->config.is_mesh && info.label.flags & LABEL_NAMED) memcpy(from->group, info.label.name, sizeof from->group);
     levels_read(g, from, asks);
     bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
-    if (speaks || !from->process.told) {
-        duplicate_heard(from, &info);
+    if (speaks || !from->process.is_known) {
+        duplicate_note_table(from, &info);
         settings_compare(g, from, &info);
     }
     if (!from->present && !from->left && speaks) refuse(g, from);

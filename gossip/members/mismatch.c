@@ -55,7 +55,7 @@ static uint32_t shards_of(const struct gossip *g, struct bytes frame) {
 
 static bool has_other_name(const struct gossip *g, struct bytes frame, const struct sender_info *info) {
     struct keyring ring = {0};
-    if (!info->process.told) return !shards_of(g, frame);
+    if (!info->process.is_known) return !shards_of(g, frame);
     keyring_cluster(&ring, bytes_str(g->config.cluster_name), (uint32_t)info->shards);
     return !frame_has_tag(&ring, frame);
 }
@@ -67,12 +67,12 @@ static void note_mismatch(struct gossip *g, struct replica_id sender, struct byt
     if (!is_time_to_note(g, &entry->noted_us)) return;
     entry->node = sender.node;
     char name[SENDER_TEXT_MAX];
-    uint64_t shards = info->process.told ? info->shards : shards_of(g, frame);
+    uint64_t shards = info->process.is_known ? info->shards : shards_of(g, frame);
     sender_info_text(bytes_str(g->config.cluster_name), name, sizeof name);
     if (has_other_name(g, frame, info))
         gossip_note(g, "node %s has %s%s%s, and this node has \"%s\": they cannot be in one cluster",
-                    gossip_node_name(sender.node, info->address).text, info->process.told ? "cluster-name \"" : "another cluster-name",
-                    info->cluster, info->process.told ? "\"" : "", name);
+                    gossip_node_name(sender.node, info->address).text, info->process.is_known ? "cluster-name \"" : "another cluster-name",
+                    info->cluster, info->process.is_known ? "\"" : "", name);
     if (shards && shards != g->config.shard_count)
         gossip_note(g, "node %s has shards %llu, and this node has %u: they cannot be in one cluster",
                     gossip_node_name(sender.node, info->address).text, (unsigned long long)shards, g->config.shard_count);
@@ -83,7 +83,7 @@ static bool has_member_from_before(const struct gossip *g, int64_t at_us) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (member_counts(m) && member_is_heard(g, m) && !(m->process.flags & SENDER_UNFIT) &&
-            (!m->process.told || m->process.started_us < at_us))
+            (!m->process.is_known || m->process.started_us < at_us))
             return true;
     }
     return false;
@@ -94,11 +94,11 @@ static bool must_yield(struct gossip *g, struct replica_id sender, const struct 
     const struct process *p = &info->process;
     int64_t settled_us = g->now.mono_us - g->config.down_ms * MS;
     bool own_seeks = seeks(g);
-    if (p->told && own_seeks != !!(p->flags & SENDER_SEEKS)) return own_seeks;
+    if (p->is_known && own_seeks != !!(p->flags & SENDER_SEEKS)) return own_seeks;
     if (!own_seeks && g->own.since_us < settled_us) return false;
-    if (has_member_from_before(g, p->told && p->started_us > settled_us ? p->started_us : settled_us)) return false;
-    return p->told ? process_is_senior(p->started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation)
-                   : info->epoch < g->levels.started_ms;
+    if (has_member_from_before(g, p->is_known && p->started_us > settled_us ? p->started_us : settled_us)) return false;
+    return p->is_known ? process_is_senior(p->started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation)
+                       : info->epoch < g->levels.started_ms;
 }
 
 void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
@@ -119,7 +119,7 @@ void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes fra
         become(g, UNFIT_NOT);
     }
     f->knocked_us = f->turned_away_us = 0; /* the mismatch explains the silence */
-    if (info.process.told && info.asks & ASKS_ANSWER) calls_make(g, info.address, &(struct notice){0});
+    if (info.process.is_known && info.asks & ASKS_ANSWER) calls_make(g, info.address, &(struct notice){0});
 }
 
 /* ---------------------------------------------------------------------- keys */
@@ -274,7 +274,7 @@ static void compare(struct gossip *g, struct member *m, uint32_t at, const struc
 
 void settings_compare(struct gossip *g, struct member *m, const struct sender_info *info) {
     for (uint32_t i = 0; i < g->settings.count; i++)
-        for (uint32_t k = 0; k < info->setting_count && info->process.told; k++)
+        for (uint32_t k = 0; k < info->setting_count && info->process.is_known; k++)
             if (strcmp(g->settings.at[i].name, info->settings[k].name) == 0) compare(g, m, i, &info->settings[k]);
 }
 

@@ -18,8 +18,8 @@
 static bool is_on(const struct gossip *g) { return g->config.replaced_ms && g->config.has_disk; }
 
 static int64_t last_heard_us(const struct member *m) {
-    int64_t told_us = m->place.told && m->place.heartbeat >= m->heartbeat ? m->place.last_us : m->heard_us;
-    return m->transfer.fresh_us && m->transfer.fresh_us > told_us ? m->transfer.fresh_us : told_us;
+    int64_t reported_us = m->place.is_reported && m->place.heartbeat >= m->heartbeat ? m->place.last_us : m->heard_us;
+    return m->transfer.fresh_us && m->transfer.fresh_us > reported_us ? m->transfer.fresh_us : reported_us;
 }
 
 /* ------------------------------------------------------------------- messages */
@@ -65,16 +65,17 @@ void places_write(struct gossip *g, struct wire_writer *w, enum named named) {
 }
 
 /* Each gossip hop makes a time seem later, so the earliest is kept. */
-static void merge(struct gossip *g, struct member *m, const struct member_place *told) {
+static void merge(struct gossip *g, struct member *m, const struct member_place *reported) {
     struct member_place *p = &m->place;
-    if (told->disk > p->disk) {
-        p->disk = told->disk;
+    if (reported->disk > p->disk) {
+        p->disk = reported->disk;
         members_note_change(g, m);
     }
-    if (p->told && (told->heartbeat < p->heartbeat || (told->heartbeat == p->heartbeat && told->last_us >= p->last_us))) return;
-    p->told = true;
-    p->heartbeat = told->heartbeat;
-    p->last_us = told->last_us;
+    if (p->is_reported && (reported->heartbeat < p->heartbeat || (reported->heartbeat == p->heartbeat && reported->last_us >= p->last_us)))
+        return;
+    p->is_reported = true;
+    p->heartbeat = reported->heartbeat;
+    p->last_us = reported->last_us;
 }
 
 static void read_place(struct gossip *g, struct wire_reader *r) {

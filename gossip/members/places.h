@@ -18,7 +18,7 @@ struct coming {
 struct member_place {
     struct coming arrival; /* survives restarts of the node */
     enum disk_use disk;
-    bool told;
+    bool is_reported;
     uint64_t heartbeat; /* the member's last heartbeat that others saw */
     int64_t last_us;    /* when that heartbeat was seen */
     enum { PLACE_OPEN, PLACE_TAKEN, PLACE_TAKEN_AT_ADDRESS } state;

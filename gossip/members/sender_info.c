@@ -111,7 +111,7 @@ void sender_info_read(const struct gossip *g, struct wire_reader *r, struct send
     read_settings(r, out);
     read_notice(r, &out->notice);
     label_read(r, &out->label);
-    out->process.told = !r->bad;
+    out->process.is_known = !r->bad;
 }
 
 /* Reads a record up to its epoch, the part that all releases share. */

@@ -26,7 +26,7 @@ struct setting {
 
 /* The part of a sender info that is kept for each member. */
 struct process {
-    bool told;          /* the member has sent a sender info; older releases send none */
+    bool is_known;      /* the member has sent a sender info; older releases send none */
     int64_t started_us; /* by this node's monotonic clock */
     uint64_t home;      /* see gossip_config.home */
     uint64_t flags;

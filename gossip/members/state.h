@@ -428,7 +428,7 @@ void levels_save(const struct gossip *g, struct wire_writer *w); /* the end of t
 void levels_recover(struct gossip *g, struct wire_reader *r);    /* and of the one that came with the data of the disk */
 bool levels_ask_data(const struct gossip *g);
 uint64_t levels_asks(const struct gossip *g); /* this node's bits of the field `asks` */
-bool levels_are_told(uint64_t asks);          /* false for releases before format levels */
+bool levels_are_announced(uint64_t asks);          /* false for releases before format levels */
 unsigned levels_highest_of(uint64_t asks);
 void levels_read(struct gossip *g, struct member *from, uint64_t asks);
 /* A frame of a higher level has come; `from` is NULL if its sender is no member. False: this node keeps its level, so drop the frame. */

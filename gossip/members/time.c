@@ -63,7 +63,7 @@ static uint32_t take_offsets(struct gossip *g, int64_t *offsets) {
         if (member_status_of(g, m) >= MEMBER_DOWN) continue;
         t->up++;
         if (m->clock.known) offsets[known++] = m->clock.offset_ms;
-        if (m->clock.known && (!m->clock.told || llabs(m->clock.offset_ms - t->own_ms) > CLOCK_AGREE_MS)) all_may_be_own = false;
+        if (m->clock.known && (!m->clock.is_indirect || llabs(m->clock.offset_ms - t->own_ms) > CLOCK_AGREE_MS)) all_may_be_own = false;
     }
     if (all_may_be_own) known = 1;
     qsort(offsets, known, sizeof *offsets, by_size);

@@ -131,7 +131,7 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (pass) flags |= HAS_PASS;
     uint64_t history = history_sum(g);
     if (history) flags |= HAS_HISTORY;
-    if (logged_is_told(g)) flags |= HAS_LOGGED;
+    if (logged_is_reported(g)) flags |= HAS_LOGGED;
     message_begin(g, w, MESSAGE_DIGEST);
     wire_u64(w, g->own.heartbeat);
     wire_u64(w, flags);
@@ -376,11 +376,11 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t since = wire_read_u64(r), number = wire_read_u64(r);
     uint64_t vector_sum = wire_read_u64(r), root_sum = wire_read_u64(r), count = wire_read_u64(r);
     if (flags > DIGEST_FLAGS || count > g->config.shard_count) r->bad = true;
-    if (!r->bad) from->replication->history.told = history;
+    if (!r->bad) from->replication->history.reported = history;
     if (!r->bad) set_durable(g, from, !(flags & NOT_DURABLE), heartbeat);
     bool lacked = from->replication->digests.lacks_values;
     if (!r->bad) set_lacking(&from->replication->digests, flags & LACKS_VALUES, pass, heartbeat);
-    holdings_heard(g, from, lacked);
+    holdings_note_digest(g, from, lacked);
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         uint64_t shard = wire_read_u64(r), waits = wire_read_u64(r);
         struct vclock said = {0};

@@ -75,7 +75,7 @@ void behind_digest(struct gossip *g, struct member *m, int64_t sent_ms) {
     b->latest_us = max_i64(b->latest_us, sent_at_us(g, m, sent_ms));
     b->latest_ms = sent_ms;
     m->transfer.active_us = g->now.mono_us;
-    if (!b->complete_us && !m->replication->told.joined) b->complete_us = m->found_us;
+    if (!b->complete_us && !m->replication->report.joined) b->complete_us = m->found_us;
     if (b->latest_us - b->awaited_us >= LOOK_MS * MS) look(g, m);
 }
 
@@ -124,8 +124,8 @@ static bool is_one_way(const struct gossip *g, const struct member *m) {
 static int64_t alive_us(const struct gossip *g, const struct member *m) {
     int64_t patience_us = g->config.suspect_ms * MS, resumed_us = g->replication->behind.resumed_us, fresh_us = m->transfer.fresh_us;
     if (member_is_heard(g, m)) return is_one_way(g, m) ? 0 : fresh_us;
-    bool was_heard = fresh_us && g->replication->behind.frozen_us - fresh_us < patience_us;
-    return was_heard && g->now.mono_us - resumed_us < patience_us ? resumed_us : 0;
+    bool was_reachable = fresh_us && g->replication->behind.frozen_us - fresh_us < patience_us;
+    return was_reachable && g->now.mono_us - resumed_us < patience_us ? resumed_us : 0;
 }
 
 /* Lag ends at the member's last message, so it does not grow once the member is dead. Neither distance nor a lost digest is lag. A member
@@ -135,7 +135,7 @@ static int64_t lag_us(struct gossip *g, struct member *m) {
     int64_t until_us = alive_us(g, m);
     if (!until_us || !member_counts(m)) return 0;
     look(g, m);
-    if (!b->complete_us && !m->replication->told.joined) return 0;
+    if (!b->complete_us && !m->replication->report.joined) return 0;
     int64_t gap_us = until_us - (b->complete_us ? b->complete_us : g->own.since_us) - round_trip_us(m);
     return b->awaited || gap_us >= g->config.suspect_ms * MS ? gap_us - g->config.heartbeat_ms * MS : 0;
 }

@@ -20,7 +20,7 @@
 #include "gossip/replication/logged.h"
 
 #define ELSEWHERE_MS 1000
-#define COMPANY_MS 50
+#define LOOK_AT_PEERS_MS 50
 #define NEEDS_HOLDER_MS 1000
 #define RAISED_MS 3000 /* by then, the shards rely on no member that is smaller now */
 #define NO_LIMIT UINT64_MAX
@@ -160,7 +160,7 @@ static void find_held(const struct gossip *g, const struct member *m, uint32_t s
         vclock_join(out, confirmed_by(g, m, shard));
 }
 
-static void look_again(struct gossip *g) { g->replication->elsewhere.company_us = g->replication->elsewhere.next_us = 0; }
+static void look_again(struct gossip *g) { g->replication->elsewhere.look_at_peers_us = g->replication->elsewhere.next_us = 0; }
 
 void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
     if (room_of_self(g) == NO_LIMIT) return;
@@ -205,20 +205,20 @@ static void compare_members(struct gossip *g) {
 
 /* A member that has not reported its maxmemory counts as unlimited. A node that has just started may not know yet which node has more room:
  * it deletes nothing for good until it has joined. */
-static void find_company(struct gossip *g) {
+static void look_at_peers(struct gossip *g) {
     uint32_t others = 0, larger = 0, larger_heard = 0, gone = 0;
     unsigned traits = all_evict(g) ? COMPANY_ALL_EVICT : 0;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         gone += may_return_with_all(m);
         if (!member_may_hold(m)) continue;
-        bool heard = !member_is_away(g, m), is_larger = room_of(m) > room_of_self(g);
+        bool reachable = !member_is_away(g, m), is_larger = room_of(m) > room_of_self(g);
         others++;
         larger += is_larger;
-        larger_heard += is_larger && heard;
+        larger_heard += is_larger && reachable;
         g->replication->elsewhere.has_met_larger |= is_larger && m->beat_us && m->replication->room.known;
-        if (heard && m->up) traits |= COMPANY_PEERS;
-        if (heard && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
+        if (reachable && m->up) traits |= COMPANY_PEERS;
+        if (reachable && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
             traits |= COMPANY_BACKED;
     }
     compare_members(g);
@@ -235,7 +235,7 @@ static void find_company(struct gossip *g) {
 }
 
 void elsewhere_joined(struct gossip *g) {
-    if (room_of_self(g) != NO_LIMIT) find_company(g);
+    if (room_of_self(g) != NO_LIMIT) look_at_peers(g);
 }
 
 /* -------------------------------------------------------------------- messages */
@@ -245,7 +245,7 @@ uint64_t values_pass(const struct gossip *g) {
     return g->config.memory && atomic_load(&g->config.memory->learned) == e->pass_learned ? e->pass : 0;
 }
 
-#define TOLD_MAX 64u /* the most unreachable members listed in one message */
+#define LISTED_MAX 64u /* the most unreachable members listed in one message */
 
 static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, const struct member *to) {
     message_begin(g, w, MESSAGE_ROOM);
@@ -264,12 +264,12 @@ static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, c
         wire_u64(w, g->config.self.node);
         wire_u64(w, 0);
     }
-    for (uint32_t i = 0, told = 0; i < g->known_count && told < TOLD_MAX; i++) {
+    for (uint32_t i = 0, listed = 0; i < g->known_count && listed < LISTED_MAX; i++) {
         const struct member *m = g->known[i];
         if (!(member_may_hold(m) || may_return_with_all(m)) || !m->replication->room.known || (m->up && !member_is_away(g, m))) continue;
         wire_u64(w, m->id.node);
         wire_u64(w, m->replication->room.bytes);
-        told++;
+        listed++;
     }
 }
 
@@ -286,8 +286,8 @@ void room_linked(struct gossip *g, struct member *m) {
 }
 
 static void tell_drops(struct gossip *g) {
-    if (g->replication->elsewhere.has_told_drops || !gossip_has_met_drops(g) || gossip_paused(g)) return;
-    g->replication->elsewhere.has_told_drops = true;
+    if (g->replication->elsewhere.has_reported_drops || !gossip_has_met_drops(g) || gossip_paused(g)) return;
+    g->replication->elsewhere.has_reported_drops = true;
     for (uint32_t i = 0; i < g->member_count; i++)
         if (g->members[i]->up) room_send(g, g->members[i], false);
 }
@@ -370,9 +370,9 @@ int64_t elsewhere_tick(struct gossip *g) {
     follow_raised_limit(g);
     tell_drops(g);
     if (room_of_self(g) == NO_LIMIT) return INT64_MAX;
-    if (g->now.mono_us >= e->company_us) {
-        e->company_us = g->now.mono_us + COMPANY_MS * MS;
-        find_company(g);
+    if (g->now.mono_us >= e->look_at_peers_us) {
+        e->look_at_peers_us = g->now.mono_us + LOOK_AT_PEERS_MS * MS;
+        look_at_peers(g);
     }
     if (g->now.mono_us < e->next_us) return e->next_us;
     e->next_us = g->now.mono_us + ELSEWHERE_MS * MS;

@@ -86,10 +86,10 @@ static bool has_applied_all(const struct expired *e, const struct member *m) {
 static bool has_confirmed(struct gossip *g, struct member *m) {
     struct expired *e = &g->replication->expired;
     if (!m->present || !member_counts(m)) return false;
-    if (!vclock_get(&e->points, m->replica) && m->replication->told.point && m->replication->told.point_ms >= e->began_ms &&
+    if (!vclock_get(&e->points, m->replica) && m->replication->report.point && m->replication->report.point_ms >= e->began_ms &&
         has_applied_all(e, m)) {
-        vclock_raise(&e->points, m->replica, m->replication->told.point);
-        e->is_put_off |= holds_round(e, m->replication->told.holds_from_ms);
+        vclock_raise(&e->points, m->replica, m->replication->report.point);
+        e->is_put_off |= holds_round(e, m->replication->report.holds_from_ms);
     }
     uint64_t point = vclock_get(&e->points, m->replica);
     return point && points_reached(g, m) >= point;
@@ -120,7 +120,7 @@ static bool all_have_confirmed(struct gossip *g) {
 static void tell_shards_of_members(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         if (!shard_view_enter(g, s)) continue;
-        shard_set_company(g->config.shards[s], true, 0);
+        shard_set_peers(g->config.shards[s], true, 0);
         shard_unlock(g->config.shards[s]);
     }
 }

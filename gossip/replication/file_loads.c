@@ -19,7 +19,8 @@ bool gossip_loads_files(struct gossip *g) {
 static const struct member *peer_that_tells(const struct gossip *g, enum file_load state) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (m->replication->told.file_load == state && m->id.node != g->config.self.node && member_status_of(g, m) < MEMBER_DOWN) return m;
+        if (m->replication->report.file_load == state && m->id.node != g->config.self.node && member_status_of(g, m) < MEMBER_DOWN)
+            return m;
     }
     return NULL;
 }
@@ -33,7 +34,7 @@ bool gossip_peer_tells_file_load(struct gossip *g, enum file_load state) {
 
 /* A member that is down, or has just restarted, has reported no point. */
 static bool may_still_load(const struct member *m) {
-    return m && !m->gone && (!m->replication->told.point || m->replication->told.file_load == FILE_LOAD_RUNS);
+    return m && !m->gone && (!m->replication->report.point || m->replication->report.file_load == FILE_LOAD_RUNS);
 }
 
 uint64_t gossip_follow_loader(struct gossip *g, uint64_t last) {

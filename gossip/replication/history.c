@@ -20,7 +20,7 @@ uint64_t history_sum(struct gossip *g) {
     return h->sum;
 }
 
-bool history_is_shared(struct gossip *g, const struct member *m) { return m->replication->history.told == history_sum(g); }
+bool history_is_shared(struct gossip *g, const struct member *m) { return m->replication->history.reported == history_sum(g); }
 
 uint64_t history_count_writes(const struct gossip *g, uint32_t replica) {
     uint64_t count = 0;
@@ -33,10 +33,10 @@ uint64_t history_count_writes(const struct gossip *g, uint32_t replica) {
 
 static bool is_merged(struct gossip *g, const struct member *m) {
     const struct member_history *h = &m->replication->history;
-    return !h->told || h->told == h->merged || h->told == history_sum(g);
+    return !h->reported || h->reported == h->merged || h->reported == history_sum(g);
 }
 
-static void start_over(struct gossip *g, const char *why) {
+static void resync(struct gossip *g, const char *why) {
     gossip_note(g, "%s", why);
     members_start_over(g, DECLARED_GONE);
     members_save(g);
@@ -47,7 +47,7 @@ int64_t histories_tick(struct gossip *g) {
     struct member *first = NULL;
     history_sum(g);
     if (past_has_retired_self(g->config.replicas))
-        start_over(g, "the other nodes assumed that this process had ended, and have freed its replica id");
+        resync(g, "the other nodes assumed that this process had ended, and have freed its replica id");
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         m->had_same_past = m->had_same_past || history_is_shared(g, m);
@@ -134,11 +134,11 @@ void history_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         doubt_all(g);
     else if (relation != PAST_MERGED)
         return;
-    from->replication->history = (struct member_history){.told = sum, .merged = sum, .asked_us = g->now.mono_us};
+    from->replication->history = (struct member_history){.reported = sum, .merged = sum, .asked_us = g->now.mono_us};
     g->replication->history.ask_us = 0;
     history_sum(g);
     const char *why = why_data_conflict(g);
-    if (why) start_over(g, why);
+    if (why) resync(g, why);
     members_save(g); /* saves the history before any data that need it */
     g->replication->pulls.next_us = g->now.mono_us;
 }

@@ -74,9 +74,9 @@ static struct dot_range beyond_whole(const struct gossip *g, const struct member
     const struct member_replication *r = m->replication;
     uint32_t replica = dot_replica(range.first);
     uint64_t whole = r->holdings ? vclock_get(&r->holdings->shards[shard].whole, replica) : 0;
-    uint64_t told = holdings_are_partial(g, m) ? 0 : vclock_get(&r->digests.latest[shard], replica);
+    uint64_t reported = holdings_are_partial(g, m) ? 0 : vclock_get(&r->digests.latest[shard], replica);
     uint64_t receipt = replica == g->config.self_index && r->receipts ? r->receipts[shard] : 0;
-    if (told > whole) whole = told;
+    if (reported > whole) whole = reported;
     if (receipt > whole) whole = receipt;
     return whole < dot_counter(range.first) ? range : dots_after(replica, whole, dot_counter(range.last));
 }
@@ -138,7 +138,7 @@ static void keep_whole(const struct member *m, struct holdings *h, uint32_t shar
 }
 
 /* A member with an SSD may also begin to lack values because it has lost a file. */
-void holdings_heard(struct gossip *g, struct member *m, bool lacked) {
+void holdings_note_digest(struct gossip *g, struct member *m, bool lacked) {
     if (!holdings_are_partial(g, m)) return;
     if (!lacked && m->replication->room.spill_memory) holdings_end(g, m);
     struct holdings *h = holdings_of(g, m);
@@ -398,7 +398,7 @@ void had_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     }
     uint64_t number = wire_read_u64(r), room = wire_read_u64(r);
     if (r->bad) return;
-    if (room != HAD_UNTOLD) h->is_full = room == HAD_FULL;
+    if (room != HAD_UNKNOWN) h->is_full = room == HAD_FULL;
     if (number == h->survey.number && number != h->survey.answered) {
         h->survey.answered = number;
         if (ranges) h->survey.changes = 0;

@@ -27,7 +27,7 @@ void holdings_ask(struct gossip *g, struct member *m, uint32_t shard, struct dot
 void holdings_send(struct gossip *g);
 void holdings_follow(struct gossip *g, struct member *m); /* asks soon for this node's writes since the last call */
 /* Call it on a digest, before its vectors are read. `lacked`: LACKS_VALUES of the previous digest. */
-void holdings_heard(struct gossip *g, struct member *m, bool lacked);
+void holdings_note_digest(struct gossip *g, struct member *m, bool lacked);
 int64_t holdings_tick(struct gossip *g);
 
 /* An answer that is being written. Initialise it with {0}. */
@@ -41,7 +41,7 @@ bool holdings_read_set(struct wire_reader *r, struct dot_set *out) MUST_CHECK; /
 void had_add(struct gossip *g, struct had *had, const struct member *to, uint32_t shard, const struct dot_set *asked, struct buf *keys);
 /* Returns false, and adds nothing, if a receipt suffices for the shard. */
 bool had_add_latest(struct gossip *g, struct had *had, const struct member *to, uint32_t shard);
-enum had_room { HAD_UNTOLD, HAD_ROOM, HAD_FULL };
+enum had_room { HAD_UNKNOWN, HAD_ROOM, HAD_FULL };
 void had_send(struct gossip *g, struct had *had, struct member *to, uint64_t number, enum had_room room);
 
 message_reader had_read;

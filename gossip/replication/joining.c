@@ -52,7 +52,7 @@ static bool has_what_it_had(struct gossip *g, const struct member *m) {
         shard_view_look(g, s);
         if (!vclock_covers(&g->replication->shards[s].applied, &m->replication->digests.latest[s])) return false;
     }
-    return !m->replication->told.point;
+    return !m->replication->report.point;
 }
 
 static bool is_searching(const struct gossip *g, int64_t waited_us) {
@@ -74,7 +74,7 @@ static bool is_empty(struct gossip *g) {
 
 /* A mesh that has joined other nodes knows where the group's members are. */
 static bool awaits_lookup(struct gossip *g) {
-    bool mesh_knows = g->groups.mesh.told && joins_reach(g) == JOINS_OTHER_NODE;
+    bool mesh_knows = g->groups.mesh.has_joined && joins_reach(g) == JOINS_OTHER_NODE;
     return joins_unresolved(g) && !mesh_knows && is_empty(g);
 }
 
@@ -84,7 +84,7 @@ static void look_for_unlinked(struct gossip *g) {
     int64_t *until_us = &g->replication->copying.unlinked_until_us;
     for (uint32_t i = 0; i < g->member_count && !g->own.recovered; i++) {
         const struct member *m = g->members[i];
-        if (!member_counts(m) || !m->replication->told.joined) continue;
+        if (!member_counts(m) || !m->replication->report.joined) continue;
         if (m->up) {
             *until_us = 0;
             return;
@@ -127,7 +127,7 @@ static bool has_joined(struct gossip *g) {
             continue;
         }
         heard = true;
-        sure = sure || m->replication->told.joined;
+        sure = sure || m->replication->report.joined;
         lacks = lacks || !has_what_it_had(g, m);
     }
     if (!heard && is_searching(g, waited_us)) return false;
@@ -177,7 +177,7 @@ static uint64_t values_left(const struct gossip *g) {
 static bool has_asked_full_neighbour(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (m->near && room_of(m) == UINT64_MAX && m->replication->told.joined && m->replication->room.asked_in) return true;
+        if (m->near && room_of(m) == UINT64_MAX && m->replication->report.joined && m->replication->room.asked_in) return true;
     }
     return false;
 }
@@ -211,7 +211,7 @@ static int64_t progress_of_writes(struct gossip *g) {
     uint64_t answers = g->stats.answers_received, lacks = 0;
     uint64_t arrived = g->stats.pieces_received + (answers < g->config.shard_count ? answers : g->config.shard_count);
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (!vclock_get(&g->replication->points.reached, g->members[i]->replica)) lacks += g->members[i]->replication->told.lack_count;
+        if (!vclock_get(&g->replication->points.reached, g->members[i]->replica)) lacks += g->members[i]->replication->report.lack_count;
     int64_t at_us = arrived != c->arrived || lacks != c->lacks ? g->now.mono_us : 0;
     c->arrived = arrived;
     c->lacks = lacks;
@@ -227,7 +227,7 @@ static int64_t progress_of_writes(struct gossip *g) {
 static bool neighbour_copies(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (m->near && m->id.node < g->config.self.node && member_is_heard(g, m) && !m->replication->told.joined) return true;
+        if (m->near && m->id.node < g->config.self.node && member_is_heard(g, m) && !m->replication->report.joined) return true;
     }
     return false;
 }
@@ -249,7 +249,7 @@ static int64_t progress_of_values(struct gossip *g) {
 static uint32_t shards_left(const struct gossip *g) {
     uint32_t most = 0;
     for (uint32_t i = 0; i < g->member_count && !g->own.has_writes; i++)
-        if (g->members[i]->replication->told.lack_count > most) most = g->members[i]->replication->told.lack_count;
+        if (g->members[i]->replication->report.lack_count > most) most = g->members[i]->replication->report.lack_count;
     return most;
 }
 

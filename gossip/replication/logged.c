@@ -14,7 +14,7 @@ static bool has_smaller_member(const struct gossip *g) {
     return false;
 }
 
-bool logged_is_told(const struct gossip *g) {
+bool logged_is_reported(const struct gossip *g) {
     return g->config.applied.flush && gossip_level(g) >= LEVEL_SAFE_EVICTION && has_smaller_member(g) &&
            g->config.retire.logs(g->config.applied.self);
 }
@@ -29,7 +29,7 @@ void logged_write(struct gossip *g, struct wire_writer *w) {
 }
 
 void logged_flush(struct gossip *g) {
-    if (logged_is_told(g)) g->config.applied.flush(g->config.applied.self);
+    if (logged_is_reported(g)) g->config.applied.flush(g->config.applied.self);
 }
 
 static void set_lag(struct gossip *g, struct member *m, uint32_t shard, bool lags) {

@@ -12,7 +12,7 @@
 
 #include "gossip/replication/replication.h"
 
-bool logged_is_told(const struct gossip *g);
+bool logged_is_reported(const struct gossip *g);
 void logged_write(struct gossip *g, struct wire_writer *w); /* call it after the digest's vectors were taken from the shards */
 void logged_flush(struct gossip *g);                        /* call it before any other message that confirms values */
 

@@ -16,15 +16,15 @@
 
 /* ---------------------------------------------------------------- this node */
 
-static uint32_t count_heard(const struct gossip *g) {
-    uint32_t heard = 0;
-    for (uint32_t i = 0; i < g->member_count; i++) heard += g->members[i]->beat_us != 0;
-    return heard;
+static uint32_t count_reachable(const struct gossip *g) {
+    uint32_t reachable = 0;
+    for (uint32_t i = 0; i < g->member_count; i++) reachable += g->members[i]->beat_us != 0;
+    return reachable;
 }
 
 /* True if this node's peers cannot reach the member either. Another process may have its address by now. */
 static bool is_down_for_all(const struct gossip *g, const struct member *m) {
-    return member_status_of(g, m) == MEMBER_DOWN && count_heard(g);
+    return member_status_of(g, m) == MEMBER_DOWN && count_reachable(g);
 }
 
 /* With groups, the node at an address of `join` may answer in only one of the two gossip instances. */
@@ -42,7 +42,7 @@ static const char *silent_address(const struct gossip *g) {
 /* Members that have just started prove nothing: a whole new region may be behind one firewall. */
 static bool reaches_joined_member(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (g->members[i]->beat_us && g->members[i]->replication->told.joined) return true;
+        if (g->members[i]->beat_us && g->members[i]->replication->report.joined) return true;
     return false;
 }
 
@@ -79,9 +79,9 @@ static void note_self(struct gossip *g, const char *silent) {
 /* While more members keep answering, the silent one may just be slow. */
 static bool reaches_more(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
-    uint32_t heard = count_heard(g);
-    if (heard > w->heard) w->heard_us = g->now.mono_us;
-    w->heard = heard;
+    uint32_t reachable = count_reachable(g);
+    if (reachable > w->heard) w->heard_us = g->now.mono_us;
+    w->heard = reachable;
     return w->heard_us && g->now.mono_us - w->heard_us < VERDICT_MS_LEAST * MS;
 }
 
@@ -120,7 +120,7 @@ static void judge_self(struct gossip *g) {
 static bool is_out_of_reach(const struct gossip *g, const struct member *m) {
     bool speaks = m->last_message_us && g->now.mono_us - m->last_message_us < g->config.suspect_ms * MS;
     bool beats = m->beat_us && g->now.mono_us - m->beat_us < g->config.down_ms * MS;
-    return speaks && member_counts(m) && (!m->up || (!beats && !m->replication->told.joined));
+    return speaks && member_counts(m) && (!m->up || (!beats && !m->replication->report.joined));
 }
 
 static void judge_member(struct gossip *g, struct member *m) {

@@ -40,14 +40,14 @@ static bool is_here(struct gossip *g, const struct lack *lack) {
     return vclock_covers(&g->replication->shards[lack->shard].applied, &lack->wants);
 }
 
-static void drop_lack(struct told *t, uint32_t at) {
+static void drop_lack(struct point_report *t, uint32_t at) {
     assert(at < t->lack_count);
     vclock_fini(&t->lacks[at].wants);
     t->lacks[at] = t->lacks[--t->lack_count];
 }
 
 static void set_goal(struct gossip *g, struct member *m) {
-    struct told *t = &m->replication->told;
+    struct point_report *t = &m->replication->report;
     assert(!t->lack_count);
     assert(t->point > t->goal);
     t->goal = t->point;
@@ -62,7 +62,7 @@ static void set_goal(struct gossip *g, struct member *m) {
 }
 
 static void reach(struct gossip *g, struct member *m) {
-    struct told *t = &m->replication->told;
+    struct point_report *t = &m->replication->report;
     assert(!t->lack_count);
     vclock_raise(&g->replication->points.reached, m->replica, t->goal);
     if (!t->others_at || t->goal < t->others_at) return;
@@ -74,7 +74,7 @@ static void reach(struct gossip *g, struct member *m) {
 
 /* Returns true if the goal or a later point was reached. */
 bool points_look(struct gossip *g, struct member *m) {
-    struct told *t = &m->replication->told;
+    struct point_report *t = &m->replication->report;
     bool any = false;
     if (replicas_heir(g->config.replicas, m->replica).v)
         return false; /* all writes of a retired replica count as applied, also lost ones */
@@ -96,23 +96,23 @@ uint64_t points_reached(struct gossip *g, struct member *m) {
     return vclock_get(&g->replication->points.reached, m->replica);
 }
 
-static void forget_goal(struct told *t) {
+static void forget_goal(struct point_report *t) {
     while (t->lack_count) drop_lack(t, t->lack_count - 1);
     t->goal = 0;
 }
 
 void points_end(struct gossip *g, struct member *m) {
-    struct told *t = &m->replication->told;
+    struct point_report *t = &m->replication->report;
     points_look(g, m);
     forget_goal(t);
     mem_free(t->lacks);
     vclock_fini(&t->others);
-    *t = (struct told){0};
+    *t = (struct point_report){0};
 }
 
 void points_on_resync(struct gossip *g) {
     vclock_fini(&g->replication->points.reached);
-    for (uint32_t i = 0; i < g->member_count; i++) forget_goal(&g->members[i]->replication->told);
+    for (uint32_t i = 0; i < g->member_count; i++) forget_goal(&g->members[i]->replication->report);
 }
 
 /* Releases up to 0.2.0 take every state but 0 for JOINED, and would rely on a node that has no data yet. */
@@ -135,7 +135,7 @@ void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point,
 }
 
 void points_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms) {
-    struct told *t = &from->replication->told;
+    struct point_report *t = &from->replication->report;
     struct vclock others = {0};
     uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
     uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier releases send no state */
@@ -163,7 +163,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
 }
 
 int64_t points_ask(struct gossip *g, struct member *m) {
-    struct told *t = &m->replication->told;
+    struct point_report *t = &m->replication->report;
     int64_t patience_us = PATIENCE_MS * MS + 4 * round_trip_us(m);
     if (!t->asked_us || g->now.mono_us - t->asked_us >= patience_us) {
         digest_ask(g, m);

@@ -76,7 +76,7 @@ void receipts_answer(struct gossip *g, struct wire_reader *r, struct member *fro
         wire_u64(&w, counter);
     }
     bool is_needless = had.is_open && w.body.len == empty;
-    had_send(g, &had, from, 0, HAD_UNTOLD);
+    had_send(g, &had, from, 0, HAD_UNKNOWN);
     wire_u64(&w, 0);
     if (r->bad || is_needless)
         wire_fini(&w);
@@ -100,10 +100,10 @@ void receipt_read(struct gossip *g, struct wire_reader *r, struct member *from) 
 }
 
 uint64_t member_confirmed(const struct gossip *g, const struct member *m, uint32_t shard, uint32_t replica) {
-    uint64_t told = vclock_get(&m->replication->digests.latest[shard], replica);
+    uint64_t reported = vclock_get(&m->replication->digests.latest[shard], replica);
     uint64_t receipt = replica == g->config.self_index && m->replication->receipts ? m->replication->receipts[shard] : 0;
     if (replica == g->config.self_index && holdings_applied(m, shard) > receipt) receipt = holdings_applied(m, shard);
-    return receipt > told ? receipt : told;
+    return receipt > reported ? receipt : reported;
 }
 
 /* ---------------------------------------------------------- begin and end */

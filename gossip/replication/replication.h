@@ -68,7 +68,7 @@ struct shard_view {
 };
 
 /* A member's points (points.c), and how far this node has caught up with them. */
-struct told {
+struct point_report {
     uint64_t point;     /* the point up to which member_digests.latest is complete; 0: none is known */
     int64_t point_ms;   /* the member's time at `point` */
     uint64_t goal;      /* the member's last point that this node has reached, or waits to reach; 0: none */
@@ -135,7 +135,7 @@ struct member_replication {
     uint64_t *receipts;        /* receipts.c. Per shard, the counter up to which the member has had this node's values; or NULL */
     struct holdings *holdings; /* holdings.c; NULL: the member has never lacked a value */
     struct logged *logged;     /* logged.c; NULL: the member reports no write-ahead log */
-    struct told told;
+    struct point_report report;
     struct member_behind {      /* behind.c */
         int64_t complete_us;    /* this node has all writes that the member had at this time; 0: unknown */
         struct vclock *awaited; /* per shard, the member's vector at awaited_us; NULL: all of it has arrived */
@@ -146,9 +146,9 @@ struct member_replication {
             uint64_t sent, received;
         } older, newer;
     } behind;
-    int64_t one_way_note_us;   /* when to log that the member cannot be dialled; 0: it can */
-    struct member_history {    /* history.c */
-        uint64_t told, merged; /* the history's checksum in the member's last digest, and at the last merge */
+    int64_t one_way_note_us;       /* when to log that the member cannot be dialled; 0: it can */
+    struct member_history {        /* history.c */
+        uint64_t reported, merged; /* the history's checksum in the member's last digest, and at the last merge */
         int64_t asked_us;
         bool forked;
     } history;
@@ -257,7 +257,7 @@ struct replication {
         atomic_bool has_met_spiller; /* see gossip_has_met_spiller */
         atomic_bool has_met_limit;   /* see gossip_has_met_eviction */
         atomic_bool has_met_drops;   /* a member has reported them: see gossip_has_met_drops */
-        bool has_told_drops;
+        bool has_reported_drops;
         atomic_bool is_full;                                        /* see gossip_is_full */
         bool has_met_larger;                                        /* see COMPANY_UNMET */
         atomic_bool too_small;                                      /* see gossip_too_small */
@@ -266,7 +266,7 @@ struct replication {
         _Atomic int64_t needs_holder_us; /* until when gossip_needs_holder applies */
         uint64_t largest_reached;        /* the highest maxmemory among reachable members */
         int64_t raised_us;               /* since when maxmemory is above least_bytes, with all values here; 0: it is not */
-        int64_t next_us, told_us, company_us, uses_us;
+        int64_t next_us, told_us, look_at_peers_us, uses_us;
     } elsewhere;
     struct expired {                   /* expired.c */
         _Atomic int64_t holds_from_ms; /* see gossip_hold_expired */

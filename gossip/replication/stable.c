@@ -218,7 +218,7 @@ static bool is_prompt(const struct gossip *g, const struct member *m) {
 
 static bool will_confirm(const struct gossip *g, const struct member *m) { return may_confirm(g, m) && !member_is_away(g, m); }
 
-static bool lacks_heard_member(const struct gossip *g, const struct vclock *among) {
+static bool lacks_reachable_member(const struct gossip *g, const struct vclock *among) {
     for (uint32_t i = 0; i < g->member_count; i++)
         if (will_confirm(g, g->members[i]) && !vclock_get(among, g->members[i]->replica)) return true;
     return false;
@@ -239,7 +239,7 @@ static void forget_late(struct gossip *g, uint32_t s, const struct vclock *stabl
         struct member *m = g->members[i];
         if (will_confirm(g, m) && has_confirmed(g, m, s, awaited)) vclock_raise(&among, m->replica, 1);
     }
-    if (!lacks_heard_member(g, &among)) shard_forget_late(shard, among_or_all(g, &among));
+    if (!lacks_reachable_member(g, &among)) shard_forget_late(shard, among_or_all(g, &among));
     vclock_fini(&among);
 }
 
@@ -265,7 +265,7 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
     vclock_raise(&among, g->config.self_index, 1);
     if (awaited && !store_lets_forget(g, s, awaited, g->now.mono_us - v->resets_us >= STORE_TIMES * patience_us)) waits = true;
     if (!waits) v->resets_us = 0;
-    if (awaited && !waits && lacks_heard_member(g, &among))
+    if (awaited && !waits && lacks_reachable_member(g, &among))
         shard_forget_prompt(shard, &among);
     else if (awaited && !waits)
         shard_forget_among(shard, among_or_all(g, &among));

@@ -54,15 +54,15 @@ void uses_send_all(struct gossip *g, struct member *m, uint32_t shard) {
 
 /* True if more shards remain to be sent. */
 static bool tell_new_process(struct gossip *g, struct member *m) {
-    struct member_uses *told = &m->replication->uses;
+    struct member_uses *reported = &m->replication->uses;
     size_t sent = transfer_queued(m);
     if (!m->up || room_of(m) == UINT64_MAX) return false;
-    bool has_joined = m->replication->told.joined; /* before that, it may have lacked the keys */
-    if (told->incarnation != m->id.incarnation || told->had_joined != has_joined)
-        *told = (struct member_uses){.incarnation = m->id.incarnation, .had_joined = has_joined};
-    for (uint32_t i = 0; i < STEP_SHARDS && told->shards < g->config.shard_count && sent < STEP_BYTES; i++)
-        told->shards += send_counts(g, m, told->shards, &sent);
-    return told->shards < g->config.shard_count;
+    bool has_joined = m->replication->report.joined; /* before that, it may have lacked the keys */
+    if (reported->incarnation != m->id.incarnation || reported->had_joined != has_joined)
+        *reported = (struct member_uses){.incarnation = m->id.incarnation, .had_joined = has_joined};
+    for (uint32_t i = 0; i < STEP_SHARDS && reported->shards < g->config.shard_count && sent < STEP_BYTES; i++)
+        reported->shards += send_counts(g, m, reported->shards, &sent);
+    return reported->shards < g->config.shard_count;
 }
 
 /* An idle node sets no timer for this, since it wakes often enough. */

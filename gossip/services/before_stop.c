@@ -277,17 +277,17 @@ static void look_at_values(struct before_stop *p, struct before_stop_news *news)
 
 struct before_stop_news before_stop_look(struct before_stop *p) {
     struct gossip *g = enter(p);
-    bool lacks[MEMBERS_MAX] = {false}, has_company = joins_failed(g) && !g->own.leaving; /* this node's successor may be waiting for DNS */
-    struct before_stop_news news = {.may_come = has_company};
+    bool lacks[MEMBERS_MAX] = {false}, has_peers = joins_failed(g) && !g->own.leaving; /* this node's successor may be waiting for DNS */
+    struct before_stop_news news = {.may_come = has_peers};
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        has_company = has_company || member_may_hold(m);
+        has_peers = has_peers || member_may_hold(m);
         if (!member_counts(m) || m->unidentified) continue;
         news.unlimited = news.unlimited || (room_of(m) == UINT64_MAX && !(ghosts_travel(g) && holdings_are_partial(g, m)));
     }
     publish_hold_nothing(g);
-    if (has_company) news.unconfirmed = compare_shards(p, lacks);
-    if (has_company && ghosts_travel(g)) look_at_values(p, &news);
+    if (has_peers) news.unconfirmed = compare_shards(p, lacks);
+    if (has_peers && ghosts_travel(g)) look_at_values(p, &news);
     for (uint32_t i = 0; i < g->member_count && !gossip_paused(g); i++) {
         const struct member *m = g->members[i];
         news.sending = news.sending || (m->up && member_is_heard(g, m) && transfer_queued(m));

@@ -21,15 +21,15 @@ static const struct gossip_token *token_of(const struct catch_up *c, const struc
 /* False: it is too early for a token. */
 static bool take_token(struct gossip *g, struct catch_up *c, struct member *m) {
     if (!m->present || !m->up) return false;
-    const struct told *told = &m->replication->told;
+    const struct point_report *report = &m->replication->report;
     int64_t waited_us = g->now.mono_us - c->began.mono_us - round_trip_us(m);
-    bool is_later = told->point_ms > c->began.wall_ms + SKEW_MS;
+    bool is_later = report->point_ms > c->began.wall_ms + SKEW_MS;
     if (waited_us < SKEW_MS * MS) return false;
-    if (!told->point || (!is_later && waited_us < PAUSE_MS * MS)) {
+    if (!report->point || (!is_later && waited_us < PAUSE_MS * MS)) {
         if (!atomic_load(&g->paused)) points_ask(g, m);
         return false;
     }
-    buf_put(&c->tokens, &(struct gossip_token){m->id, told->point}, sizeof(struct gossip_token));
+    buf_put(&c->tokens, &(struct gossip_token){m->id, report->point}, sizeof(struct gossip_token));
     return true;
 }
 

@@ -51,7 +51,7 @@ static int likelihood(const struct gossip *g, const struct member *m, uint32_t s
     int keeps = room_of(m) == UINT64_MAX;
     if (!lacked->dots.len) return 2 * !d->lacks_values + keeps;
     struct dot dot = dots_of(lacked)[0];
-    bool has_had = dot_replica(dot) == m->replica || (keeps && m->replication->told.joined && is_beside_writer(g, m, dot)) ||
+    bool has_had = dot_replica(dot) == m->replica || (keeps && m->replication->report.joined && is_beside_writer(g, m, dot)) ||
                    (!d->lacks_values && vclock_get(&d->latest[shard], dot_replica(dot)) >= dot_counter(dot));
     return 2 * has_had + keeps;
 }

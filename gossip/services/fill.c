@@ -98,7 +98,7 @@ static bool neighbour_fills(const struct gossip *g) {
         const struct member *m = g->members[i];
         if (!m->near || !member_answers(g, m) || !m->far_state.fills || room_of(m) < room_of_self(g)) continue;
         if (m->unreached.len > g->services->fill.unreached_len) continue;
-        bool can = room_of(m) == UINT64_MAX && m->replication->told.joined;
+        bool can = room_of(m) == UINT64_MAX && m->replication->report.joined;
         if (can != could ? can : room_of(m) > room_of_self(g) || m->id.node < g->config.self.node) return true;
     }
     return false;

@@ -81,7 +81,7 @@ static struct member *next_member(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count && gossip_level(g) > LEVEL_FIRST; i++) {
         struct member *m = g->members[i];
         if (!member_answers(g, m) || was_asked(h, m)) continue;
-        if (!m->replication->told.joined)
+        if (!m->replication->report.joined)
             h->fills = true;
         else if (!best || room_of(m) > room_of(best))
             best = m;

@@ -15,11 +15,11 @@ void holders_tick(struct gossip *g) {
     unsigned traits = ALL_FAR | (all_evict(g) ? ALL_EVICT : 0);
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool is_heard = member_answers(g, m) && member_may_hold(m), is_unlimited = room_of(m) == UINT64_MAX;
-        atomic_store(&h->heard[i], !is_heard ? 0 : m->replica | (is_unlimited ? UNLIMITED : 0));
-        if (!is_heard) continue;
+        bool is_reachable = member_answers(g, m) && member_may_hold(m), is_unlimited = room_of(m) == UINT64_MAX;
+        atomic_store(&h->heard[i], !is_reachable ? 0 : m->replica | (is_unlimited ? UNLIMITED : 0));
+        if (!is_reachable) continue;
         if (m->near) traits &= ~(unsigned)ALL_FAR;
-        if (is_unlimited && m->replication->told.joined && !m->replication->digests.lacks_values) traits |= BACKED;
+        if (is_unlimited && m->replication->report.joined && !m->replication->digests.lacks_values) traits |= BACKED;
     }
     for (uint32_t i = 0; i < g->known_count; i++)
         if (!g->known[i]->near && member_may_hold(g->known[i]) && !member_answers(g, g->known[i])) traits |= PARTITIONED;

@@ -53,7 +53,7 @@ static bool is_peer(const struct gossip *g, const struct member *m) {
 static bool has_digest_of(const struct gossip *g, const struct member *m) {
     if (!member_counts(m)) return true;
     if (!m->present || !member_is_reached(g, m)) return false;
-    return m->replication->told.joined && m->replication->digests.later <= m->replication->digests.number;
+    return m->replication->report.joined && m->replication->digests.later <= m->replication->digests.number;
 }
 
 /* A node in a majority waits only replaced_ms for an absent member, which seldom has writes that all others lack. */

@@ -116,7 +116,7 @@ struct peer_stream {
     struct buf out;                 /* the outgoing bytes from `out_offset` on */
     uint64_t out_offset, sent, confirmed, rewound;
     struct buf in; /* an incomplete incoming message */
-    uint64_t received, received_told;
+    uint64_t received, received_confirmed;
     bool lacks;
     unsigned resends;
     int64_t heard_us, sent_us, resend_us, confirm_us; /* resend_us and confirm_us are 0 if nothing is due */
@@ -313,7 +313,7 @@ static void take_bytes(struct gossip *g, struct peer_stream *l, const struct seg
     bool fits = s->offset <= l->received && s->offset + s->bytes.len > l->received;
     l->lacks = s->offset > l->received;
     if (!l->confirm_us) l->confirm_us = g->now.mono_us + CONFIRM_MS * MS;
-    if (!fits || l->received + s->bytes.len - l->received_told >= stream_pace_window(&l->pace) / 4) l->confirm_us = g->now.mono_us;
+    if (!fits || l->received + s->bytes.len - l->received_confirmed >= stream_pace_window(&l->pace) / 4) l->confirm_us = g->now.mono_us;
     if (!fits) return;
     size_t known = l->received - s->offset;
     struct bytes fresh = bytes_of(s->bytes.data + known, s->bytes.len - known);
@@ -381,7 +381,7 @@ static void send_segment(struct gossip *g, struct peer_stream *l, struct member 
     struct segment s = {l->peer_number, l->number, flags | (l->lacks ? LACKS : 0), l->port, l->received, l->sent, bytes};
     l->sent += bytes.len;
     l->sent_us = g->now.mono_us;
-    l->received_told = l->received;
+    l->received_confirmed = l->received;
     l->confirm_us = 0;
     l->lacks = false;
     if ((bytes.len || !l->peer_number) && !l->resend_us) l->resend_us = g->now.mono_us + patience_us(g, l);

@@ -20,7 +20,7 @@
 /* Asks for a digest if clients wait for a point that none has covered yet. Returns when to ask again. */
 static int64_t ask(struct gossip *g, struct member *m) {
     const struct wanted *t = &m->services->wanted;
-    if (t->until_us <= g->now.mono_us || m->replication->told.point > t->point || !m->up || !member_counts(m)) return INT64_MAX;
+    if (t->until_us <= g->now.mono_us || m->replication->report.point > t->point || !m->up || !member_counts(m)) return INT64_MAX;
     return points_ask(g, m);
 }
 
@@ -52,7 +52,7 @@ enum status gossip_token(struct gossip *g, int64_t since_us, struct gossip_token
 bool gossip_token_of(struct gossip *g, uint64_t node, struct gossip_token *out) {
     pthread_mutex_lock(&g->lock);
     const struct member *m = member_of_node(g, node);
-    if (m) *out = (struct gossip_token){m->id, m->present ? m->replication->told.point : 0};
+    if (m) *out = (struct gossip_token){m->id, m->present ? m->replication->report.point : 0};
     pthread_mutex_unlock(&g->lock);
     return m;
 }

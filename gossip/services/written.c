@@ -246,7 +246,7 @@ bool written_is_held(const struct gossip *g, const struct member *m, const struc
     if (!m->replication->holdings && !holdings_are_partial(g, m)) return true;
     for (size_t at = 0; next_awaited(g, writes, &at, &l);)
         if (!is_held(g, m, writes->list, &l)) return false;
-    return !writes->list || !writes->list->has_dropped || m->replication->told.joined || !holdings_are_partial(g, m);
+    return !writes->list || !writes->list->has_dropped || m->replication->report.joined || !holdings_are_partial(g, m);
 }
 
 /* Returns for how many ranges the member is asked. */

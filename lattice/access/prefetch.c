@@ -18,7 +18,7 @@ void shard_expect_state(const struct shard *shard) {
     FETCH_MEMBERS(shard, replication.shard.lock, replication.shard.config.total);
     FETCH_MEMBERS(shard, replication.shard.clock, replication.shard.live);
     FETCH_MEMBERS(shard, replication.log.newest, replication.overtaken.account.held);
-    FETCH_MEMBERS(shard, told, held.latest_ms);
+    FETCH_MEMBERS(shard, last_tracked, held.latest_ms);
 }
 
 void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {

@@ -31,7 +31,7 @@ uint64_t shard_expiry_work(const struct shard *shard);
 size_t shard_expire_early(struct shard *shard, uint64_t bytes, int64_t now_ms, size_t *unconfirmed);
 /* A shard without other members (the default) removes expired keys without confirmation, but `doubt_ms` late, since its clock may be that
  * far ahead. */
-void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms);
+void shard_set_peers(struct shard *shard, bool has_members, int64_t doubt_ms);
 bool shard_has_unconfirmed_expiries(const struct shard *shard); /* held keys may wait for a confirmation; needs no lock */
 void shard_ask_about_expiries(struct shard *shard);
 /* Confirms that no member has extended the TTL of keys that were held at the last shard_ask_about_expiries and are unchanged since. */

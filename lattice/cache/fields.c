@@ -148,7 +148,7 @@ static void hold(struct shard *shard, uint64_t key_hash, const struct field_life
 static void schedule(struct shard *shard, const struct key *key, uint64_t key_hash) {
     struct pairs *all = &fields_of(shard)->schedule;
     struct ttl_index *ttl_index = key_ttl_index(key);
-    int64_t next_ms = ttl_index_bound_after(key, ttl_index->told_ms);
+    int64_t next_ms = ttl_index_bound_after(key, ttl_index->held_until_ms);
     if (next_ms == EXPIRY_NEVER) next_ms = 0;
     if (next_ms == ttl_index->next_ms) return;
     if (ttl_index->next_ms) pairs_remove(all, (struct pair){ttl_index->next_ms, key_hash}, &shard->aside);
@@ -162,7 +162,7 @@ static bool is_due(const struct field_life *life, int64_t now_ms) {
 
 void fields_life_changed(struct shard *shard, const struct key *key, uint64_t key_hash, const struct field_life *life) {
     note_lost_end(shard, key_hash, life);
-    if (is_due(life, key_ttl_index(key)->told_ms))
+    if (is_due(life, key_ttl_index(key)->held_until_ms))
         hold(shard, key_hash, life, 0);
     else
         release(shard, id_of(key_hash, life->field_hash));
@@ -181,10 +181,10 @@ static bool hold_expired(const struct field *field, int64_t end_ms, void *arg) {
     struct holding *h = arg;
     struct ttl_index *ttl_index = key_ttl_index(h->key);
     struct view view;
-    if (end_ms > h->now_ms || (h->count >= h->max && end_ms > ttl_index->told_ms)) return false;
+    if (end_ms > h->now_ms || (h->count >= h->max && end_ms > ttl_index->held_until_ms)) return false;
     struct field_life life = field_life(h->shard, h->key, field_name(field));
     const struct element *value = field_element(field, &view);
-    ttl_index->told_ms = end_ms;
+    ttl_index->held_until_ms = end_ms;
     hold(h->shard, h->key_hash, &life, field_name(field).len + (value->sibling_count ? value->siblings->len : 0));
     h->count++;
     return true;
@@ -194,12 +194,12 @@ static bool hold_expired(const struct field *field, int64_t end_ms, void *arg) {
 static size_t hold_some(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms, size_t max) {
     struct ttl_index *ttl_index = key_ttl_index(key);
     struct holding h = {shard, key, key_hash, now_ms, 0, max};
-    if (now_ms < ttl_index->told_ms - STEP_BACK_MS) {
-        ttl_index->told_ms = now_ms;
+    if (now_ms < ttl_index->held_until_ms - STEP_BACK_MS) {
+        ttl_index->held_until_ms = now_ms;
         schedule(shard, key, key_hash);
     }
     if (!ttl_index->next_ms || ttl_index->next_ms > now_ms) return 0;
-    ttl_index_each_after(key, ttl_index->told_ms, hold_expired, &h);
+    ttl_index_each_after(key, ttl_index->held_until_ms, hold_expired, &h);
     schedule(shard, key, key_hash);
     if (h.count && cache_of(shard)->watched && key_expiry(key) > now_ms) watched_fields_expired(shard, key, key_hash);
     return h.count;

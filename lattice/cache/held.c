@@ -96,9 +96,9 @@ void held_changed(struct shard *shard, const struct key *key, uint64_t key_hash)
     int64_t due_ms = expiry_due(shard, key, key_hash, NULL);
     int64_t now_ms = cache_of(shard)->expired_ms > one->since_ms ? cache_of(shard)->expired_ms : one->since_ms;
     const struct awaited_key *awaited = watched_awaited(shard, key_hash);
-    bool was_told = awaited && awaited->has_expired; /* so that a value which arrives now is not reported as expired again */
-    if (was_told && due_ms > now_ms) watched_ghosts_extended(shard, key_hash);
-    if (due_ms > now_ms || (one->hidden != is_hidden(key, now_ms) && !was_told) || needs_spilled(shard, key, key_hash)) {
+    bool was_reported = awaited && awaited->has_expired; /* so that a value which arrives now is not reported as expired again */
+    if (was_reported && due_ms > now_ms) watched_ghosts_extended(shard, key_hash);
+    if (due_ms > now_ms || (one->hidden != is_hidden(key, now_ms) && !was_reported) || needs_spilled(shard, key, key_hash)) {
         release(shard, one, key);
         expiry_hint(shard, due_ms, key_hash);
         return;
@@ -192,7 +192,7 @@ void held_fini(struct shard *shard) {
 
 /* ------------------------------------------------------------------ for gossip */
 
-void shard_set_company(struct shard *shard, bool has_members, int64_t doubt_ms) {
+void shard_set_peers(struct shard *shard, bool has_members, int64_t doubt_ms) {
     shard_assert_held(shard);
     cache_of(shard)->held.has_members = has_members;
     cache_of(shard)->held.doubt_ms = doubt_ms;

@@ -37,7 +37,7 @@ struct held_keys {
     struct due_heap ripe;     /* (time, key): confirmed keys that another node is to remove first */
     int64_t seq;              /* the last sequence number issued */
     int64_t asked, confirmed; /* the highest sequence numbers asked for, and confirmed */
-    int64_t doubt_ms;         /* see shard_set_company */
+    int64_t doubt_ms;         /* see shard_set_peers */
     int64_t spared_ms;        /* see shard_spare_expired */
     uint64_t bytes;
     bool has_members; /* false: sequence numbers need no confirmation */

@@ -46,7 +46,7 @@ struct shard_cache {
     struct shed shed;
     const struct shard_listener *listener; /* NULL: there is none */
     struct watched *watched;               /* keys that clients watch, the tracker and the observer; NULL: none of them */
-    uint64_t told;                         /* hash of the key last reported to the tracker; 0: none since the shard was locked */
+    uint64_t last_tracked;                 /* hash of the key last reported to the tracker; 0: none since the shard was locked */
     struct due_heap due;                   /* when keys expire. shard_reset clears this and all that follows */
     uint64_t marks;                        /* the marks of the current write (marks.h) */
     struct {

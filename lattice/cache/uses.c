@@ -10,7 +10,7 @@
 #define EPOCH_TICKS 16U
 #define ARRIVAL_TICKS 2U    /* the least age that eviction does not treat as just used */
 #define REPEATS_A_COUNT 16U /* for LRU: one request may use its key several times, which does not make the key popular */
-#define UNTOLD_MAX 1024U
+#define UNSENT_MAX 1024U
 #define OFTEN 8U        /* use count remembered for a key that has yet to arrive */
 #define LARGE_TIMES 16U /* a large key's size relative to its ghosts, which may take 1/16 of the memory */
 #define ROUND_BITS 20U  /* fixed-point precision of the CLOCK hand's round */
@@ -61,8 +61,8 @@ static void put_use(struct buf *out, uint64_t hash, unsigned count) {
 }
 
 static void tell(struct uses *uses, uint64_t hash, unsigned count) {
-    if (uses->untold.len >= (size_t)UNTOLD_MAX * USE_BYTES) return;
-    put_use(&uses->untold, hash, count);
+    if (uses->unsent.len >= (size_t)UNSENT_MAX * USE_BYTES) return;
+    put_use(&uses->unsent, hash, count);
     __atomic_store_n(&uses->any, true, __ATOMIC_RELAXED);
 }
 
@@ -141,8 +141,8 @@ bool shard_has_uses(const struct shard *shard) { return __atomic_load_n(&cache_o
 void shard_write_uses(struct shard *shard, struct wire_writer *writer) {
     shard_assert_held(shard);
     struct uses *uses = &cache_of(shard)->uses;
-    wire_bytes(writer, buf_bytes(&uses->untold));
-    buf_fini(&uses->untold);
+    wire_bytes(writer, buf_bytes(&uses->unsent));
+    buf_fini(&uses->unsent);
     __atomic_store_n(&uses->any, false, __ATOMIC_RELAXED);
 }
 

@@ -29,8 +29,8 @@ struct handle;
 /* Part of a shard. Starts as {0}. */
 struct uses {
     struct sharing sharing;
-    bool any;          /* atomic: `untold` is not empty */
-    struct buf untold; /* for each use the key's hash, and its count */
+    bool any;          /* atomic: `unsent` is not empty */
+    struct buf unsent; /* for each use the key's hash, and its count */
     uint64_t hand;     /* the CLOCK hand, as a key hash */
     uint64_t way;      /* how far the hand must advance */
     uint64_t random;

@@ -122,8 +122,8 @@ bool shard_announce_write(const struct shard *shard, uint64_t key_hash) {
 
 static void tell_tracker(struct shard *shard, struct key_ref key) {
     struct watched *w = cache_of(shard)->watched;
-    if (!w->tracker || w->flushes || (key.hash && key.hash == cache_of(shard)->told)) return;
-    cache_of(shard)->told = key.hash ? key.hash : TOLD_OF_NO_KEY;
+    if (!w->tracker || w->flushes || (key.hash && key.hash == cache_of(shard)->last_tracked)) return;
+    cache_of(shard)->last_tracked = key.hash ? key.hash : TOLD_OF_NO_KEY;
     w->tracker->changed(w->tracker->arg, shard->index, key);
 }
 
@@ -153,7 +153,7 @@ static bool has_ended(const struct shard *shard, uint64_t key_hash) { return hel
 static void show(struct shard *shard, struct shard_change change) {
     const struct watched *w = cache_of(shard)->watched;
     if (!w->observer || w->flushes || w->hushed) return;
-    if (!cache_of(shard)->told) cache_of(shard)->told = TOLD_OF_NO_KEY;
+    if (!cache_of(shard)->last_tracked) cache_of(shard)->last_tracked = TOLD_OF_NO_KEY;
     change.shard = shard->index;
     const struct awaited_key *awaited = awaited_find(&w->awaited, change.key.hash);
     change.hidden = has_ended(shard, change.key.hash) || (awaited && awaited->has_expired);
@@ -214,7 +214,7 @@ void watched_lives(struct shard *shard, const struct key *key, uint64_t key_hash
 }
 
 void watched_unlocks(struct shard *shard) {
-    cache_of(shard)->told = 0;
+    cache_of(shard)->last_tracked = 0;
     if (cache_of(shard)->watched) cache_of(shard)->watched->ended = 0;
     if (cache_of(shard)->watched && cache_of(shard)->watched->observer) cache_of(shard)->watched->observer->unlocks(cache_of(shard)->watched->observer->arg);
 }
@@ -290,7 +290,7 @@ static void note_unnamed_end(struct shard *shard, uint64_t key_hash) {
     struct watched *w = cache_of(shard)->watched;
     if (!w->observer || w->flushes || held_find(shard, key_hash)) return;
     w->ended = key_hash;
-    if (!cache_of(shard)->told) cache_of(shard)->told = TOLD_OF_NO_KEY;
+    if (!cache_of(shard)->last_tracked) cache_of(shard)->last_tracked = TOLD_OF_NO_KEY;
 }
 
 void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind, int64_t was_due) {
@@ -299,7 +299,7 @@ void watched_ghosts_go(struct shard *shard, uint64_t key_hash, enum kind kind, i
     struct awaited_key *one = awaited_find(&w->awaited, key_hash);
     const struct key *key = shard_key_by_hash(shard, key_hash);
     if (watched && !held_find(shard, key_hash)) watched->state++;
-    if (!one && w->tracker && !w->flushes && key_hash != cache_of(shard)->told)
+    if (!one && w->tracker && !w->flushes && key_hash != cache_of(shard)->last_tracked)
         w->tracker->changed(w->tracker->arg, shard->index, (struct key_ref){.hash = key_hash});
     if (!one) note_unnamed_end(shard, key_hash);
     if (!one) return;

@@ -57,9 +57,9 @@ enum status shard_merge_gathered(struct shard *shard, struct wire_reader *reader
 }
 
 /* A node applies each replica's writes in order, so the sender has seen all up to the dots that it names. */
-static bool read_told(const struct shard *shard, struct wire_reader *r, struct parsed *told, struct vclock *seen) {
-    if (!read_wholes(shard, r, told, false)) return false;
-    for (const struct payload *one = told->payloads; one && one < told->payloads + told->payload_count; one++)
+static bool read_answered(const struct shard *shard, struct wire_reader *r, struct parsed *answered, struct vclock *seen) {
+    if (!read_wholes(shard, r, answered, false)) return false;
+    for (const struct payload *one = answered->payloads; one && one < answered->payloads + answered->payload_count; one++)
         vclock_raise(seen, dot_replica(one->dot), dot_counter(one->dot));
     struct dot last = r->at < r->end ? wire_read_dot(r) : (struct dot){0};
     if (last.v && !r->bad) vclock_raise(seen, dot_replica(last), dot_counter(last));
@@ -67,14 +67,15 @@ static bool read_told(const struct shard *shard, struct wire_reader *r, struct p
 }
 
 /* Adds the dots of `own` that the sender has seen and removed. */
-static void note_removed(struct context *removed, const struct parsed *own, const struct parsed *told, const struct vclock *seen) {
-    struct dot *kept = mem_alloc((told->payload_count + own->payload_count + 1) * sizeof *kept), *gone = kept + told->payload_count;
+static void note_removed(struct context *removed, const struct parsed *own, const struct parsed *answered, const struct vclock *seen) {
+    struct dot *kept = mem_alloc((answered->payload_count + own->payload_count + 1) * sizeof *kept), *gone = kept + answered->payload_count;
     uint32_t count = 0;
-    for (size_t i = 0; i < told->payload_count; i++) kept[i] = told->payloads[i].dot;
-    qsort(kept, told->payload_count, sizeof *kept, dot_compare);
+    for (size_t i = 0; i < answered->payload_count; i++) kept[i] = answered->payloads[i].dot;
+    qsort(kept, answered->payload_count, sizeof *kept, dot_compare);
     for (size_t i = 0; i < own->payload_count; i++) {
         struct dot dot = own->payloads[i].dot;
-        if (dot_counter(dot) <= vclock_get(seen, dot_replica(dot)) && !bsearch(&dot, kept, told->payload_count, sizeof *kept, dot_compare))
+        if (dot_counter(dot) <= vclock_get(seen, dot_replica(dot)) &&
+            !bsearch(&dot, kept, answered->payload_count, sizeof *kept, dot_compare))
             gone[count++] = dot;
     }
     qsort(gone, count, sizeof *gone, dot_compare);
@@ -83,18 +84,18 @@ static void note_removed(struct context *removed, const struct parsed *own, cons
 }
 
 /* Copies this node's elements of the key, except those that the sender has removed. */
-static void show_own(struct shard *shown, struct shard *shard, const struct parsed *told, const struct vclock *seen,
+static void show_own(struct shard *shown, struct shard *shard, const struct parsed *answered, const struct vclock *seen,
                      struct replicas *replicas) {
     struct buf message = {0};
     struct parsed own = {0};
     struct wire_writer w;
     struct wire_reader r;
     wire_init(&w, replicas);
-    shard_write_key(shard, &w, told->units->key_hash);
+    shard_write_key(shard, &w, answered->units->key_hash);
     wire_end(&w, &message);
     if (wire_open(&r, buf_bytes(&message), replicas) == STATUS_OK) {
         if (read_wholes(shard, &r, &own, false)) {
-            note_removed(&shown->context, &own, told, seen);
+            note_removed(&shown->context, &own, answered, seen);
             add_parsed(shown, &own);
         }
         wire_close(&r);
@@ -106,10 +107,10 @@ static void show_own(struct shard *shown, struct shard *shard, const struct pars
 /* Without a reader, the shard stays empty. */
 struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool *is_ahead) {
     shard_assert_held(shard);
-    struct parsed told = {0};
+    struct parsed answered = {0};
     struct vclock seen = {0};
     struct shard *shown = NULL;
-    if (!reader || read_told(shard, reader, &told, &seen)) {
+    if (!reader || read_answered(shard, reader, &answered, &seen)) {
         struct shard_config config = shard->config;
         config.shared = false;
         config.conflicts = NULL;
@@ -119,15 +120,15 @@ struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool 
         shown = shard_new(shard->index, &config);
         bool has_news = !vclock_covers(&shard->context.applied, &seen);
         if (is_ahead) *is_ahead = has_news;
-        if (has_news && told.unit_count && !shard_has_ghosts(shard, told.units->key_hash))
-            show_own(shown, shard, &told, &seen, reader->replicas);
+        if (has_news && answered.unit_count && !shard_has_ghosts(shard, answered.units->key_hash))
+            show_own(shown, shard, &answered, &seen, reader->replicas);
         context_fini(&shown->context);
         context_copy(&shown->context, &shard->context); /* a dot in the context without a value here was removed */
-        add_parsed(shown, &told);
+        add_parsed(shown, &answered);
         repair_merge_ends(shown);
     }
     vclock_fini(&seen);
-    parsed_fini(&told);
+    parsed_fini(&answered);
     return shown;
 }
 

@@ -64,7 +64,7 @@ static void batch_end(struct merge *m) {
     }
     m->logged.len = 0;
     swap_contexts(m);
-    if (cache_of(m->shard)->told) watched_unlocks(m->shard); /* or a command would take these changes for its own */
+    if (cache_of(m->shard)->last_tracked) watched_unlocks(m->shard); /* or a command would take these changes for its own */
 }
 
 /* ----------------------------------------------------------------------- keys */

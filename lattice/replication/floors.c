@@ -111,13 +111,13 @@ bool floors_have(const struct shard *shard, uint32_t replica, uint64_t key_hash,
 void floors_forget(struct shard *shard, const struct vclock *among, const struct vclock *confirmed) {
     for (struct floors **link = &replication_of(shard)->floors; *link;) {
         struct floors *f = *link;
-        bool is_heard = !among || vclock_get(among, f->replica), is_due = !confirmed || vclock_covers(confirmed, &f->dead_at);
-        if (is_heard) f->is_open = false;
-        if (is_due || !is_heard) {
+        bool is_reachable = !among || vclock_get(among, f->replica), is_due = !confirmed || vclock_covers(confirmed, &f->dead_at);
+        if (is_reachable) f->is_open = false;
+        if (is_due || !is_reachable) {
             replication_of(shard)->late_floor_bytes -= f->late_bytes;
             f->late_bytes = 0;
         }
-        if (!is_due || !is_heard) {
+        if (!is_due || !is_reachable) {
             link = &f->next;
             continue;
         }

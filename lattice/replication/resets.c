@@ -9,8 +9,8 @@ void resets_fini(struct resets *resets) {
 
 void resets_note_own(struct shard *shard) {
     struct resets *r = &replication_of(shard)->resets;
-    r->told_by = shard_own(shard);
-    vclock_raise(&r->last, self_of(shard), r->told_by);
+    r->carried_by = shard_own(shard);
+    vclock_raise(&r->last, self_of(shard), r->carried_by);
 }
 
 /* The step that has retired a replica stands for its resets. */
@@ -41,7 +41,7 @@ void resets_join(struct shard *shard, const struct vclock *theirs) {
         uint64_t applied = vclock_get(&shard->context.applied, e->replica), counter = e->counter < applied ? e->counter : applied;
         if (counter <= vclock_get(&r->last, e->replica)) continue;
         vclock_raise(&r->last, e->replica, counter);
-        r->told_by = shard_own(shard) + 1;
+        r->carried_by = shard_own(shard) + 1;
         r->heard++;
     }
     resets_drop_retired(shard);
@@ -50,7 +50,7 @@ void resets_join(struct shard *shard, const struct vclock *theirs) {
 
 const struct vclock *resets_to_tell(const struct shard *shard, uint64_t after) {
     const struct resets *r = &replication_of(shard)->resets;
-    return r->told_by > after && shard_level(shard) >= LEVEL_COUNTER_RESETS ? &r->last : NULL;
+    return r->carried_by > after && shard_level(shard) >= LEVEL_COUNTER_RESETS ? &r->last : NULL;
 }
 
 bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t origin) {
@@ -63,7 +63,7 @@ bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t ori
 }
 
 bool shard_awaits_reset(const struct shard *shard) { return replication_of(shard)->resets.awaited.count; }
-uint64_t shard_resets_heard(const struct shard *shard) { return replication_of(shard)->resets.heard; }
+uint64_t shard_resets_merged(const struct shard *shard) { return replication_of(shard)->resets.heard; }
 
 void shard_report_drops(struct shard *shard, struct drop_listener listener) { replication_of(shard)->drops.listener = listener; }
 

@@ -19,9 +19,9 @@ struct shard;
 /* Part of a shard. Starts as {0}. */
 struct resets {
     struct vclock last;
-    uint64_t told_by;      /* the own write whose delta must carry `last` */
+    uint64_t carried_by;   /* the own write whose delta must carry `last` */
     struct vclock awaited; /* resets that delayed deltas wait for */
-    uint64_t heard;        /* see shard_resets_heard */
+    uint64_t heard;        /* see shard_resets_merged */
 };
 void resets_fini(struct resets *resets);
 
@@ -34,7 +34,7 @@ const struct vclock *resets_to_tell(const struct shard *shard, uint64_t after);
 bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t origin);
 /* True from a delayed delta until an awaited reset is applied. */
 bool shard_awaits_reset(const struct shard *shard);
-uint64_t shard_resets_heard(const struct shard *shard); /* grows whenever a merge brings a reset */
+uint64_t shard_resets_merged(const struct shard *shard); /* grows whenever a merge brings a reset */
 
 /* Increments that arrive after their reset was forgotten.
  *

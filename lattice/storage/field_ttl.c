@@ -263,7 +263,7 @@ void field_ttl_loosened(struct shard *shard, const struct handle *handle) {
 }
 
 static bool is_shown(const struct ttl_index *ttl_index, const struct field_life *life) {
-    return life->is_live && life->end_ms > ttl_index->told_ms;
+    return life->is_live && life->end_ms > ttl_index->held_until_ms;
 }
 
 void field_ttl_end_change(struct shard *shard, struct handle *handle) {

@@ -92,8 +92,8 @@ uint64_t ttl_index_ended(const struct key *key) {
 }
 
 bool ttl_index_look(const struct key *key, struct ttl_index *ttl_index, int64_t now_ms) {
-    bool is_step_back = now_ms < ttl_index->told_ms && now_ms >= ttl_index->told_ms - STEP_BACK_MS;
-    ttl_index->now_ms = is_step_back ? ttl_index->told_ms : now_ms;
+    bool is_step_back = now_ms < ttl_index->held_until_ms && now_ms >= ttl_index->held_until_ms - STEP_BACK_MS;
+    ttl_index->now_ms = is_step_back ? ttl_index->held_until_ms : now_ms;
     return ttl_index->timed && ttl_index->timed == key_live_elements(key) && ttl_index_ended(key) == ttl_index->timed;
 }
 
@@ -114,5 +114,5 @@ void ttl_index_move(struct shard *shard, const struct key *key, uint64_t field_h
     if (is_small(key)) return;
     if (was_ms != EXPIRY_NEVER) pairs_remove(ends_of(key), (struct pair){was_ms, table_tag(field_hash)}, &shard->aside);
     if (is_ms != EXPIRY_NEVER) pairs_add(ends_of(key), (struct pair){is_ms, table_tag(field_hash)}, &shard->aside);
-    if (was_ms <= ttl_index->told_ms) ttl_index->bound_ms = ttl_index_first_after(key, INT64_MIN);
+    if (was_ms <= ttl_index->held_until_ms) ttl_index->bound_ms = ttl_index_first_after(key, INT64_MIN);
 }

@@ -109,8 +109,8 @@ static bool log_in(struct tool *t, const struct source_url *url) {
 }
 
 void tool_progress(struct tool *t, uint64_t percent, uint64_t keys, struct bytes waits_for) {
-    if (os_mono_us() - t->told_us < SECOND_US) return;
-    t->told_us = os_mono_us();
+    if (os_mono_us() - t->progress_us < SECOND_US) return;
+    t->progress_us = os_mono_us();
     fprintf(stderr, "%3" PRIu64 " %%, %" PRIu64 " keys%s%.*s\n", percent, keys, waits_for.len ? "; waiting: " : "", (int)waits_for.len,
             waits_for.len ? (const char *)waits_for.data : "");
 }
@@ -160,7 +160,7 @@ static bool run(struct tool *t, struct config *config, const struct source_url *
 }
 
 int backup_tool_run(struct config *config, int argc, char **argv) {
-    struct tool t = {.path = argv[2], .patience_us = PATIENCE_S * SECOND_US, .told_us = os_mono_us()};
+    struct tool t = {.path = argv[2], .patience_us = PATIENCE_S * SECOND_US, .progress_us = os_mono_us()};
     struct source_url url = {0};
     int code = read_arguments(&t, config, argc, argv, &url) ? !run(&t, config, &url, strcmp(argv[1], "--restore") == 0) : 2;
     if (t.error.len) fprintf(stderr, "anneal-server: the %s has failed: %.*s\n", argv[1] + 2, (int)t.error.len, (const char *)t.error.data);

@@ -11,7 +11,7 @@ int backup_tool_run(struct config *config, int argc, char **argv); /* frees the 
 struct tool {
     const char *path;
     bool is_partial, replaces, only_missing;
-    int64_t patience_us, told_us;
+    int64_t patience_us, progress_us;
     struct renames *renames;
     struct dial dial;
     struct buf out, in, error;

@@ -120,7 +120,7 @@ int64_t sentinel_read_intact_ms(const struct gossip_view *view) { return read_pr
 
 struct census_of_nodes {
     struct member_info *members; /* this node first */
-    size_t count, told;
+    size_t count, reporting;
     struct buf *nodes;
 };
 
@@ -143,15 +143,15 @@ static void add_node(struct census_of_nodes *c, const struct member_info *m, con
 static void add_view(void *census, const struct gossip_view *view) {
     struct census_of_nodes *c = census;
     struct beacon b = {0};
-    size_t told = view->report_count > SENTINEL_REPORT_AT ? (view->report_count - SENTINEL_REPORT_AT) * sizeof *view->report : 0;
-    if (told) memcpy(&b, view->report + SENTINEL_REPORT_AT, told < sizeof b ? told : sizeof b); /* older releases send less */
+    size_t bytes = view->report_count > SENTINEL_REPORT_AT ? (view->report_count - SENTINEL_REPORT_AT) * sizeof *view->report : 0;
+    if (bytes) memcpy(&b, view->report + SENTINEL_REPORT_AT, bytes < sizeof b ? bytes : sizeof b); /* older releases send less */
     for (size_t i = 1; i < c->count; i++) {
         if (c->members[i].id.node != view->node || !is_reached(&c->members[i])) continue;
         if (view->age_ms > VIEW_MS + VIEW_MS_A_MEMBER * (int64_t)c->count) continue;
         struct profile profile = {0};
         read_profile(view, &profile);
         add_node(c, &c->members[i], &b, &profile);
-        c->told++;
+        c->reporting++;
     }
 }
 
@@ -201,11 +201,11 @@ bool sentinel_look(struct host *h, struct buf *nodes) {
     for (size_t i = 1; i < c.count; i++) reached += is_reached(&c.members[i]);
     if (nodes->len) {
         qsort(nodes->data, nodes->len / sizeof(struct sentinel_node), sizeof(struct sentinel_node), sentinel_master_first);
-        name_master(h, (const struct sentinel_node *)(void *)nodes->data, c.told >= reached);
+        name_master(h, (const struct sentinel_node *)(void *)nodes->data, c.reporting >= reached);
     }
     pthread_mutex_unlock(&h->sentinel->lock);
     mem_free(c.members);
-    return c.told >= reached;
+    return c.reporting >= reached;
 }
 
 bool sentinel_tick(struct host *h) {

@@ -38,8 +38,8 @@ struct wait_reason {
      * waits before its handler. */
     bool in_handler;
     /* worker_add_ready signals when the command can continue. It is retried only then and at due_us, and is not polled. */
-    bool is_told;
-    bool outlasts_input; /* with is_told: a client that closes its side of the connection still gets the reply */
+    bool is_woken;
+    bool outlasts_input; /* with is_woken: a client that closes its side of the connection still gets the reply */
     /* The handler has done part of its work. So it cannot be unblocked, and completes even if its client leaves (request_finish). */
     bool must_end;
     /* The command waits on another node. CLIENT UNBLOCK only wakes the session, whose owner forwards it (wait_take_unblock). */

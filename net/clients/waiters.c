@@ -243,7 +243,7 @@ static void follow_database(struct session *s, void *state) {
 }
 
 const struct wait_reason WAIT_FOR_ITEMS = {
-    .name = "items", .state_bytes = sizeof(struct places), .in_handler = true, .is_told = true, .wake = follow_database, .cancel = leave_all};
+    .name = "items", .state_bytes = sizeof(struct places), .in_handler = true, .is_woken = true, .wake = follow_database, .cancel = leave_all};
 
 bool waiters_have(const struct session *s) {
     const struct places *p = wait_state(s, &WAIT_FOR_ITEMS);

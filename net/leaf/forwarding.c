@@ -48,7 +48,7 @@ struct client {
     size_t bytes, cost;  /* of the batch */
     size_t flight_bytes; /* its part of those of all clients */
     int64_t idle_us, vouched_us, blocked_until_us;
-    bool has_told_rules, has_tracked, has_state;
+    bool has_sent_rules, has_tracked, has_state;
     bool is_recalled;                  /* see `recall` */
     bool has_written, has_lost_writes; /* in this session; in an earlier one */
     bool awaits_wait;                  /* no WAIT has confirmed its last writes, or told of their loss */
@@ -97,7 +97,7 @@ static void end_session(struct client *c) {
     c->sender.number = 0;
     c->has_lost_writes |= c->has_written;
     if (c->has_tracked) tracking_pass_on(c->sender.session, bytes_str(TRACKING_ALL_CHANGED));
-    c->has_written = c->has_told_rules = c->has_tracked = false;
+    c->has_written = c->has_sent_rules = c->has_tracked = false;
 }
 
 static bool open_session(struct client *c) {
@@ -176,7 +176,7 @@ static bool has_room(const struct forwarding *f, size_t cost) {
 
 static size_t put_batch(const struct client *c, struct buf *out) {
     size_t count = 0;
-    if (!c->has_told_rules) {
+    if (!c->has_sent_rules) {
         commands_pack_item(out, COMMANDS_LIMITS, c->sender.number);
         pack_text(out, buf_bytes(&c->rules));
         pack_text(out, renames_of_host(c->all->host));
@@ -215,7 +215,7 @@ static bool try_send(struct client *c) {
     c->lane = is_short && f->sessions.count < LEAF_CLIENTS_MAX / 2 ? LANE_URGENT : LANE_BULK;
     if (!send_frame(f, c->lane)) return false;
     f->counts.leaf_commands_forwarded += count;
-    c->has_told_rules = true;
+    c->has_sent_rules = true;
     c->is_recalled = false;
     c->sends++;
     move(c, &f->sent);
@@ -283,7 +283,7 @@ static void look_at_session(struct client *c) {
     user_drop(c->user);
     c->user = user_keep(s->login.user);
     c->rules.len = 0;
-    c->has_told_rules = false;
+    c->has_sent_rules = false;
     if (!rights_have_all(&c->user->root)) user_put(c->user, 1U << USER_RIGHTS, &c->rules);
 }
 

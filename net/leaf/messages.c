@@ -78,7 +78,7 @@ static void subscribe(struct call *call, struct call *remote) {
 }
 
 static void subscribing_run(struct call *call) {
-    static const struct wait_reason UPSTREAM = {.name = "upstream", .is_told = true};
+    static const struct wait_reason UPSTREAM = {.name = "upstream", .is_woken = true};
     const struct command *c = call->command;
     enum subject subject = c->flags & COMMAND_HEARS_PATTERNS ? SUBJECT_PATTERN : *c->keys ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
     struct bytes *argv = mem_alloc(call->argc * sizeof *argv);

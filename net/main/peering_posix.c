@@ -17,7 +17,7 @@
 
 /* gossip-port 0 means port + 10000, or any free port if `port` is 0 as well. */
 static bool choose_ports(struct app *a, const char *advertise, struct peers_config *out) {
-    struct address told;
+    struct address advertised;
     int64_t port = config_integer(a->config, OPTION_GOSSIP_PORT), client = config_integer(a->config, OPTION_PORT);
     if (!client) client = config_integer(a->config, OPTION_TLS_PORT);
     if (!port && client) port = client + 10000;
@@ -25,7 +25,8 @@ static bool choose_ports(struct app *a, const char *advertise, struct peers_conf
     out->ports = (struct peer_ports){(uint16_t)port, (uint16_t)config_integer(a->config, OPTION_GOSSIP_BROADCAST_PORT)};
     if (out->ports.broadcast) return true;
     /* A command line of b70f733 may advertise a second port, to which a router forwards. */
-    bool tells_two = strchr(advertise, '@') && address_read(advertise, &told) && told.ports.broadcast != told.ports.direct;
+    bool tells_two =
+        strchr(advertise, '@') && address_read(advertise, &advertised) && advertised.ports.broadcast != advertised.ports.direct;
     out->one_port = !tells_two;
     out->ports.broadcast = tells_two ? address_implied_port(out->ports.direct) : out->ports.direct;
     return true;
@@ -54,9 +55,9 @@ static bool listen_for_peers(struct app *a, const char *bind, struct peers_confi
 }
 
 static bool may_advertise(struct app *a, const char *bind, const char *advertise) {
-    struct address told;
+    struct address advertised;
     bool any = strcmp(bind, "0.0.0.0") == 0 || !*bind || strcmp(bind, "::") == 0;
-    if (*advertise ? address_read(advertise, &told) : !any) return true;
+    if (*advertise ? address_read(advertise, &advertised) : !any) return true;
     if (*advertise) return BUF_FAIL(&a->error, "gossip-advertise: '%s' is not host:port", advertise);
     return BUF_FAIL(&a->error, "gossip-bind listens on every address: set gossip-advertise to the host:port that other nodes shall use");
 }

@@ -12,7 +12,7 @@
 struct status_thread {
     struct stepper stepper;
     struct host *host;
-    struct buf told;
+    struct buf last_sent;
 };
 
 /* A line end would begin another assignment. */
@@ -39,9 +39,9 @@ static int64_t step(void *thread) {
     health_tick(t->host);
     health_each(t->host, put_if_first, &text);
     if (!text.len) buf_put_str(&text, "Ready to accept connections");
-    if (!bytes_equal(buf_bytes(&text), buf_bytes(&t->told))) status_tell(buf_bytes(&text));
-    buf_fini(&t->told);
-    t->told = text;
+    if (!bytes_equal(buf_bytes(&text), buf_bytes(&t->last_sent))) status_tell(buf_bytes(&text));
+    buf_fini(&t->last_sent);
+    t->last_sent = text;
     return LOOK_US;
 }
 
@@ -60,6 +60,6 @@ void status_thread_close(struct status_thread *t) {
     steppers_stop(&t->stepper, 1);
     status_tell(bytes_str("Stopping"));
     bell_fini(&t->stepper.bell);
-    buf_fini(&t->told);
+    buf_fini(&t->last_sent);
     mem_free(t);
 }

@@ -61,7 +61,7 @@ static bool expire_shard(struct node *node, uint32_t index, struct now now, bool
     int64_t sure_ms = knows_time ? now_ms : gossip_earliest_ms(node->gossip, now.mono_us);
     room_watch_use(node, index);
     if (!shard_is_merging(shard)) shard_sweep_purged(shard, sure_ms);
-    shard_set_company(shard, gossip_expired_wait(node->gossip) != EXPIRED_WAIT_FOR_NOBODY, now_ms - sure_ms);
+    shard_set_peers(shard, gossip_expired_wait(node->gossip) != EXPIRED_WAIT_FOR_NOBODY, now_ms - sure_ms);
     uint64_t before = shard_expiry_work(shard);
     if (!only_hides) *removed += shard_expire_due(shard, now_ms, knows_time ? GRACE_MS : GRACE_FOREVER, AT_ONCE, &next_ms);
     uint64_t done = shard_expiry_work(shard) - before;

@@ -54,13 +54,13 @@ bool address_write(const char *host, uint16_t port, char out[GOSSIP_ADDRESS_MAX]
 }
 
 void address_of_node(const char *bind, struct peer_ports listens, const char *advertise, char out[GOSSIP_ADDRESS_MAX]) {
-    struct address told;
+    struct address advertised;
     if (*advertise)
         snprintf(out, GOSSIP_ADDRESS_MAX, "%s", advertise);
     else
         address_write(bind, listens.direct, out);
-    if (strchr(out, '@') || !address_read(out, &told)) return;
+    if (strchr(out, '@') || !address_read(out, &advertised)) return;
     bool one_port = listens.broadcast == listens.direct; /* a router may map the port to another number */
     if (one_port || listens.broadcast != address_implied_port(listens.direct))
-        snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", one_port ? told.ports.direct : listens.broadcast);
+        snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", one_port ? advertised.ports.direct : listens.broadcast);
 }

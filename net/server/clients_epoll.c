@@ -24,7 +24,7 @@ struct client {
     struct connection *connection;
     bool aside;       /* its request takes long, and another thread serves the others */
     bool has_spoken;
-    bool is_told;     /* it is in the list `waiting` */
+    bool is_woken;     /* it is in the list `waiting` */
     unsigned limited; /* by which limits of its host: see limit_replies */
     struct client *next_parked, **parked_at; /* parked_at points to the pointer that leads to this client; NULL: it is in no list */
 };
@@ -36,7 +36,7 @@ struct thread {
     int index;
     struct worker worker;
     struct client *parked;  /* each of them is tried again whenever the thread is woken */
-    struct client *waiting; /* their reason is_told: they are tried again when they are ready, or due */
+    struct client *waiting; /* their reason is_woken: they are tried again when they are ready, or due */
     struct deadlines deadlines; /* of those */
     int64_t chores_us;          /* when they are due */
     atomic_uint parked_count; /* of the list `parked`, for other threads */
@@ -94,13 +94,13 @@ static void count_parked(struct thread *t) {
 }
 
 static void list_add(struct client *client) {
-    client->is_told = client->session->wait.reason->is_told;
-    struct client **list = client->is_told ? &client->thread->waiting : &client->thread->parked;
+    client->is_woken = client->session->wait.reason->is_woken;
+    struct client **list = client->is_woken ? &client->thread->waiting : &client->thread->parked;
     client->next_parked = *list;
     client->parked_at = list;
     if (*list) (*list)->parked_at = &client->next_parked;
     *list = client;
-    if (!client->is_told) count_parked(client->thread);
+    if (!client->is_woken) count_parked(client->thread);
 }
 
 static void list_drop(struct client *client) {
@@ -108,7 +108,7 @@ static void list_drop(struct client *client) {
     if (client->next_parked) client->next_parked->parked_at = client->parked_at;
     client->parked_at = NULL;
     deadlines_clear(&client->thread->deadlines, &client->due);
-    if (!client->is_told) atomic_fetch_sub(&client->thread->parked_count, 1);
+    if (!client->is_woken) atomic_fetch_sub(&client->thread->parked_count, 1);
 }
 
 /* The other parked clients are tried again, since this thread may have been in the middle of that. */
@@ -160,11 +160,11 @@ static void tick_when_due(struct client *client) {
 
 /* The reason may change, as when BLPOP first waits for the end of CLIENT PAUSE. A client that has left must not take an item. */
 static void keep_parked(struct client *client) {
-    if (client->parked_at && client->is_told != client->session->wait.reason->is_told) list_drop(client);
+    if (client->parked_at && client->is_woken != client->session->wait.reason->is_woken) list_drop(client);
     if (!client->parked_at) list_add(client);
-    if (client->is_told && !client->session->wait.reason->outlasts_input) connection_close_with_client(client->connection);
+    if (client->is_woken && !client->session->wait.reason->outlasts_input) connection_close_with_client(client->connection);
     if (client->session->host->upstream) connection_may_give_up(client->connection, routing_awaits_only_reads(client->session));
-    if (client->is_told) deadlines_set(&client->thread->deadlines, &client->due, client->session->wait.due_us);
+    if (client->is_woken) deadlines_set(&client->thread->deadlines, &client->due, client->session->wait.due_us);
     connection_peek(client->connection, lookahead_is_wanted(client->session) ? routing_batch_bytes(client->session->host) : 0);
     tick_when_due(client);
 }

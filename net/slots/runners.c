@@ -99,7 +99,7 @@ struct group_share {
     struct relayed_writes *relayed;
     atomic_size_t batches; /* passed, and not finished yet */
     /* Only the owner uses the rest. */
-    enum downstream_stage told;
+    enum downstream_stage sent_stage;
     struct buf changes; /* (key-hash item)*, while base.is_tracking. The hash 0 stands for all keys */
 };
 
@@ -153,7 +153,7 @@ static void put_batch(struct group_runner *r, struct group_share *share, const s
     *b = (struct batch){.share = share, .items = *items};
     b->items.bytes.data = items->bytes.len ? memcpy(b->bytes, items->bytes.data, items->bytes.len) : NULL;
     forwarded_scripts_keep(items->scripts);
-    share->told = items->stage;
+    share->sent_stage = items->stage;
     atomic_fetch_add(&share->batches, 1);
     pthread_mutex_lock(&r->lock);
     fifo_add(&r->batches, &b->link, b);
@@ -211,7 +211,7 @@ bool runners_end(struct runners *all, struct downstream *peer) {
     bool have_ended = true;
     for (unsigned i = 0; peer->shares && i < all->count; i++) {
         struct group_share *share = peer->shares->at[i];
-        if (share && share->told != peer->stage) put_batch(&all->at[i], share, &(struct session_items){.stage = peer->stage});
+        if (share && share->sent_stage != peer->stage) put_batch(&all->at[i], share, &(struct session_items){.stage = peer->stage});
         have_ended &= !share;
     }
     return have_ended;

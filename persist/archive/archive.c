@@ -385,7 +385,7 @@ static void adopt_new_identity(struct archive *a) {
     a->stream.number = a->stream.images_before = a->stream.bytes = 0;
     a->stream.closed = a->stream.force_next = a->stream.shows_series = false;
     a->reader.is_void = true;
-    wanted_start_over(a);
+    wanted_resync(a);
     a->compactor.was_stored = 0;
     a->stream.stale = a->stream.in_flight;
     /* Writes since archive_reset may not have marked their shards. */

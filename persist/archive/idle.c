@@ -45,7 +45,7 @@ bool idle_skips_check(struct archive *a) {
     i->state_hash = hash_of_state(a);
     if (i->state_hash != before) i->changed_us = a->now.mono_us;
     bool is_recent = a->now.mono_us - i->changed_us < UNREACHABLE_LISTS * a->config.idle_us;
-    bool has_reason = i->state_hash != before || atomic_load(&a->save) || (is_recent && polls_any_unheard(a));
+    bool has_reason = i->state_hash != before || atomic_load(&a->save) || (is_recent && polls_any_unreachable(a));
     i->is_quiet = i->has_no_work && !has_reason && !archive_lacks_values(a);
     return i->is_quiet && a->now.mono_us < i->list_at_us;
 }

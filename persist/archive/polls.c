@@ -124,7 +124,7 @@ void polls_growth(const struct polls *p, uint64_t *segments, uint64_t *bytes) {
     }
 }
 
-bool polls_any_unheard(struct archive *a) {
+bool polls_any_unreachable(struct archive *a) {
     const struct polls *p = &a->compactor.polls;
     for (size_t i = 0; i < p->count; i++)
         if (tail_is_unheard(a, p->streams[i].writer)) return true;

@@ -352,7 +352,7 @@ void wanted_saw_head(struct archive *a, const struct segment_head *head);
 void wanted_saw_manifest(struct archive *a, const struct manifest *m); /* which is in the store */
 bool wanted_is_due(struct archive *a);  /* a checkpoint of this node would bring some */
 void wanted_attempt(struct archive *a); /* a checkpoint begins */
-void wanted_start_over(struct archive *a);
+void wanted_resync(struct archive *a);
 void wanted_fini(struct archive *a);
 
 /* ---- tail.c ---- */
@@ -451,7 +451,7 @@ void polls_list(struct archive *a, bool is_for_marks); /* begins compactor.segme
 void polls_take(struct archive *a);                    /* when that listing is over */
 void polls_count_from(struct archive *a, const struct manifest *m);
 void polls_growth(const struct polls *p, uint64_t *segments, uint64_t *bytes);
-bool polls_any_unheard(struct archive *a);
+bool polls_any_unreachable(struct archive *a);
 
 /* ---- floors.c ---- */
 

@@ -103,6 +103,6 @@ void wanted_fini(struct archive *a) {
     w->writes = w->covered = NULL;
 }
 
-void wanted_start_over(struct archive *a) { atomic_store(&a->wanted.own_us, 0); }
+void wanted_resync(struct archive *a) { atomic_store(&a->wanted.own_us, 0); }
 
 bool archive_lacks_values(struct archive *a) { return atomic_load(&a->wanted.shards) > 0; }

@@ -18,7 +18,7 @@
 
 /* Changes of a shard that reach the write-ahead log only with its next image. Written under the shard's lock. */
 struct unlogged {
-    uint64_t resets_heard; /* shard_resets_heard at the last merge */
+    uint64_t resets_merged; /* shard_resets_merged at the last merge */
     bool has_changes;
     atomic_bool has_reset; /* a counter was reset. Later writes must not be logged first (lattice/replication/resets.h) */
 };

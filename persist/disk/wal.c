@@ -37,9 +37,9 @@ static bool take_bit(_Atomic uint64_t *bits, uint32_t at) {
 /* A reset in a delta counts too: after unlogged changes, recovery may find a gap before that delta. */
 static void note_resets(struct keeper *k, uint32_t shard) {
     struct unlogged *u = &k->unlogged[shard];
-    uint64_t heard = shard_resets_heard(k->config.shards[shard]);
-    if (heard == u->resets_heard) return;
-    u->resets_heard = heard;
+    uint64_t heard = shard_resets_merged(k->config.shards[shard]);
+    if (heard == u->resets_merged) return;
+    u->resets_merged = heard;
     if (u->has_changes) atomic_store(&u->has_reset, true);
 }
 

@@ -38,7 +38,7 @@ static void print_line(enum log_level level, const char *line) {
 static void on_restart(void *trial, uint32_t index, enum world_change change) {
     struct trial *t = trial;
     t->running = index;
-    if (change == WORLD_UP && world_is_void(t->world, index)) losses_note_start_over(t, index);
+    if (change == WORLD_UP && world_is_void(t->world, index)) losses_note_resync(t, index);
     if (change == WORLD_UP) return;
     losses_note_end(t, index, change == WORLD_DIED);
     server_lost(t, index, change == WORLD_DIED);
@@ -68,7 +68,7 @@ static void on_step(void *trial, uint32_t index, const struct gossip_event *even
     struct trial *t = trial;
     uint64_t *was = &t->servers[index].incarnation, is = gossip_self(world_node(t->world, index)->gossip).incarnation;
     (void)event;
-    if (*was && *was != is) losses_note_start_over(t, index);
+    if (*was && *was != is) losses_note_resync(t, index);
     *was = is;
     ssds_look(t, index);
     losses_note_lacks(t);

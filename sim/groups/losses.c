@@ -1,6 +1,6 @@
 /* Says which acknowledged writes a cluster without groups might have lost, too. It knows nothing of moves, so these excuse nothing.
  *
- * A node that ends, or starts over, takes the writes along that only it has. These were made since its group last agreed. If all nodes of
+ * A node that ends, or resyncs, takes the writes along that only it has. These were made since its group last agreed. If all nodes of
  * a group have ended since then, only the writes in the object store or its checkpoints are sure.
  * Disks that sync each write lose none. */
 #include <stdio.h>
@@ -95,7 +95,7 @@ static void give_up(struct trial *t, uint32_t index, bool keeps_writes) {
     lose(t, index, keeps_writes);
 }
 
-void losses_note_start_over(struct trial *t, uint32_t index) { give_up(t, index, false); }
+void losses_note_resync(struct trial *t, uint32_t index) { give_up(t, index, false); }
 
 /* A list that lags may hide a part of the store from a node that starts. */
 static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {

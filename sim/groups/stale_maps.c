@@ -161,7 +161,7 @@ static uint32_t await_receiver(struct trial *t, uint32_t first, bool awaits_comm
     return first;
 }
 
-/* Promise: migrated keys are there once, and deleted ones stay so, whenever a member of the target is cut off. That member keeps its writes,
+/* Promise: migrated keys are there once, and deleted ones stay so, whenever a member of the target is partitioned. That member keeps its writes,
  * unless it was receiving copies. Needs two groups of two nodes. */
 void stale_maps_check_target(struct trial *t) {
     enum cut cut = (enum cut)(t->seed % CUTS);

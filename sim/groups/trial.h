@@ -189,7 +189,7 @@ void losses_note_lacks(struct trial *t);
 void losses_watch(struct trial *t);
 void losses_note_given_up(struct trial *t, uint32_t index); /* if it has left or was forgotten since the last look */
 void losses_note_end(struct trial *t, uint32_t index, bool has_died);
-void losses_note_start_over(struct trial *t, uint32_t index);
+void losses_note_resync(struct trial *t, uint32_t index);
 int64_t losses_agreed_us(const struct trial *t); /* all nodes have all writes from before; 0 while one is behind */
 
 /* saves.c */

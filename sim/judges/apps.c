@@ -244,7 +244,7 @@ static void check_swept(struct run *r, uint32_t index, uint32_t s) {
     shard_lock(shard);
     for (const struct key *key; (key = shard_key_next(shard, &at, -1));)
         if (key_expiry(key) < before_ms || field_is_overdue(shard, key, before_ms))
-            run_fail(r, index, "%.*s has expired, and still takes memory after all members were heard for %d s", (int)key_name(key).len,
+            run_fail(r, index, "%.*s has expired, and still takes memory after all members were reachable for %d s", (int)key_name(key).len,
                      key_name(key).data, (int)(sweep_ms(r) / 1000));
     shard_unlock(shard);
 }
@@ -267,7 +267,7 @@ static bool all_hear_all(struct run *r) {
 /* A member that is down may have extended any key, so the operator first forgets those that will not come back. */
 static void await_members(struct run *r) {
     for (int seconds = 0; (!all_hear_all(r) || closes_streams(r)) && !r->failed; seconds++) {
-        if (seconds == 60 + r->swarm.dead) run_fail(r, 0, "some member is neither heard nor forgotten, although all is well");
+        if (seconds == 60 + r->swarm.dead) run_fail(r, 0, "some member is neither reachable nor forgotten, although all is well");
         if (seconds % 5 == 0 && !all_hear_all(r)) forget_the_dead(r);
         world_run(r->world, world_now_us(r->world) + 1000000);
     }

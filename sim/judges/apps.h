@@ -17,8 +17,8 @@
     X(hits, "settings and pages that had the expiry of their SET")                                                                         \
     X(winners, "winners of concurrent SETs that had their own expiry")                                                                     \
     X(noticed, "expiries of which a subscriber and a tracking client heard in time")                                                       \
-    X(noticed_apart, "expiries of which they heard while a member was not heard")                                                          \
-    X(swept, "nodes that kept no expired key once all members were heard")                                                                 \
+    X(noticed_apart, "expiries of which they heard while a member was unreachable")                                                        \
+    X(swept, "nodes that kept no expired key once all members were reachable")                                                             \
     X(fields_prolonged, "fields that were there after their first expiry")                                                                 \
     X(fields_mortal, "fields of rate limiters that had an expiry after a delete")                                                          \
     X(excused, "keys of applications that may have been lost with a node")

@@ -142,7 +142,7 @@ void check_key(struct run *r, uint32_t index, uint32_t key) {
     struct model_cut cut = model_cut(r->model, shard, seen, count);
     cut.node = self_of(node).node;
     note_behind(r, index);
-    cut.lacks_resets = resets_were_untold() && (!r->is_over || r->counts.rolled_back);
+    cut.lacks_resets = resets_were_missed() && (!r->is_over || r->counts.rolled_back);
     bool checking = r->checking;
     r->counts.reads++;
     if (!r->failed && !key_is_allowed(r, index, &cut, key, name) && world_node(r->world, index)) {

@@ -1,7 +1,7 @@
 /* Checks what an operator is promised about copies, nodes that do not fit, and nodes that are replaced.
  *
  * - No stray (sim/world/strays.c) ever keeps a node from serving, and a stray that does not fit gets no data.
- * - A stray in a sound network is refused, for the right reason, and no node starts over because of it.
+ * - A stray in a sound network is refused, for the right reason, and no node resyncs because of it.
  * - A node that is only cut off or slow is not declared gone before gone_ms.
  * - A node without a disk that is killed and replaced is soon no member any more. */
 #include "sim/judges/fitting.h"
@@ -46,7 +46,7 @@ static void check_stray(struct run *r, enum unfit fault) {
         run_fail(r, contact, "has a stray process that %s, and that says that it %s", unfit_text(fault)->text,
                  unfit_text(gossip_unfit(stray->gossip))->text);
     if (replica_id_compare(before, self_of(world_node(r->world, original))))
-        run_fail(r, original, "has started over because of a stray process");
+        run_fail(r, original, "has resynced because of a stray process");
     world_stray_goes(r->world);
 }
 

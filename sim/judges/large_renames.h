@@ -13,7 +13,7 @@ struct publisher {
     struct session *session, *reader; /* NULL: none yet */
     struct resp_client *resp, *reader_resp;
     struct buf reply;
-    struct replica_id self; /* a node that starts over has forgotten its editions, and takes a new name */
+    struct replica_id self; /* a node that resyncs has forgotten its editions, and takes a new name */
     uint32_t name, edition;
     enum { BUILDS, TRIMS, RENAMES } next;
 };

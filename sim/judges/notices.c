@@ -1,4 +1,4 @@
-/* Checks that clients hear of an expiry when it happens, whether or not all members are heard.
+/* Checks that clients hear of an expiry when it happens, whether or not all members are reachable.
  *
  * The keys note:1, note:2 ... are set once, with a time to live. On each node one client subscribes to the event "expired", and reads
  * some of these keys with CLIENT TRACKING. A second after the end of a key that it has read, it must have got the event and an
@@ -97,7 +97,7 @@ static void read_key(void *arg) {
     if (c->noticer_reply.data[0] == '$') *reading = (struct reading){.number = q->number};
 }
 
-/* A node that has started over has lost the keys that were read. One with a wrong time sees them end at other moments, also if its time
+/* A node that has resynced has lost the keys that were read. One with a wrong time sees them end at other moments, also if its time
  * was only wrong between two visits. */
 static bool visit_reader(struct run *r, struct notices *n, uint32_t index, uint64_t number) {
     struct reader *reader = &n->readers[index];

@@ -12,7 +12,7 @@ void resets_watch(void) {
 }
 
 bool resets_were_skipped(uint32_t shard) { return skipped[shard % SHARDS_MOST]; }
-bool resets_were_untold(void) { return untold; }
+bool resets_were_missed(void) { return untold; }
 
 /* NOLINTBEGIN(bugprone-reserved-identifier,cert-dcl37-c,cert-dcl51-cpp) */
 __typeof__(resets_join) __real_resets_join, __wrap_resets_join;

@@ -23,7 +23,7 @@ bool returns_may_have_outsider(const struct run *r) {
 void returns_check(struct run *r) {
     const struct swarm *s = &r->swarm;
     if (r->gossip.resets && !excuse(EXCUSE_DECLARED_GONE, returns_may_have_outsider(r)))
-        run_fail(r, 0, "a node has started over, although no grace period had ended");
+        run_fail(r, 0, "a node has resynced, although no grace period had ended");
     if (drops && !excuse(EXCUSE_DECLARED_GONE, returns_may_have_outsider(r) || s->budget || s->caps || s->rooms || s->ssds || s->crashes))
         run_fail(r, 0, "increments were dropped, although there was room to remember their reset");
 }

@@ -44,7 +44,7 @@ static void check_handed_on(struct run *r, uint32_t index) {
     r->counts.stops_checked++;
 }
 
-/* False: the process has ended or started over meanwhile. */
+/* False: the process has ended or resynced meanwhile. */
 static bool wait_for_peers(struct run *r, uint32_t index, struct look *l) {
     struct replica_id self = self_of(world_node(r->world, index));
     for (int64_t end_us = world_now_us(r->world) + TIMEOUT_US;; world_run(r->world, world_now_us(r->world) + LOOK_US)) {

@@ -224,7 +224,7 @@ static void give_all(struct run *r, uint32_t index, const char *name) {
     static const char no_limit[] = LIMIT "=0";
     const char *argv[] = {"ACL", "SETUSER", name, "on", ">one", ">two", "+@all", "allkeys", "allchannels", no_limit};
     for (int tries = 0; tries < 100 && was_in_doubt(client_ask(r, index, sizeof argv / sizeof *argv, argv)); tries++)
-        world_run(r->world, world_now_us(r->world) + 100000); /* its disk log has failed, and has not been tried again yet */
+        world_run(r->world, world_now_us(r->world) + 100000); /* its write-ahead log has failed, and has not been tried again yet */
 }
 
 static bool note_end(void *connection, uint64_t id) {

@@ -169,7 +169,7 @@ static bool uncount_end(const struct field *field, int64_t end_ms, void *arg) {
 
 static void check_ttl_index(struct recount *r, const struct key *key) {
     const struct ttl_index ttl_index = *key_ttl_index(key);
-    int64_t next_ms = ttl_index_first_after(key, ttl_index.told_ms);
+    int64_t next_ms = ttl_index_first_after(key, ttl_index.held_until_ms);
     ttl_index_each_after(key, INT64_MIN, uncount_end, r);
     *key_ttl_index(key) = ttl_index; /* a check must not tighten the bound */
     must(r, r->timed_fields == ttl_index.timed && !r->ends, "the TTL index of a hash");

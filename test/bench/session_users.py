@@ -26,7 +26,7 @@ class Users:
         self.lock, self.resting = threading.Lock(), []  # the sessions that no user is using, live or ended
 
     def get(self, browser, region, path, kind):
-        """Returns the page, and the region that was cut off meanwhile. A request without a kind is not timed."""
+        """Returns the page, and the region that was partitioned meanwhile. A request without a kind is not timed."""
         began, cut_off, was_down = time.monotonic(), self.cut_off, self.is_server_down
         try:
             return browser.get(region, path), cut_off or self.cut_off

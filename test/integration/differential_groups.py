@@ -27,7 +27,7 @@ differential.ACCEPTED[:0] = [
 
 
 def crosses(command):
-    """Most of these would be refused, and the comparison would start over too often."""
+    """Most of these would be refused, and the comparison would begin anew too often."""
     groups = {group_of(word.decode("latin-1"), 3) for word in command[1:] if word in grammar.ALL_KEYS}
     return len(groups) > 1 and command[0] not in SPLIT
 

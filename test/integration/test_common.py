@@ -198,7 +198,7 @@ def until_second(clients, shas):
     everywhere(clients, values, (8, 0))
 
 
-def test_a_group_that_was_cut_off_catches_up():
+def test_a_group_that_was_partitioned_catches_up():
     with groups("ab") as (cluster, clients):
         shas = [write_first(cluster, clients[0])]
         everywhere(clients, lambda c: c.script_exists(*shas), [True])

@@ -597,7 +597,7 @@ def test_a_key_that_all_nodes_have_evicted_is_absent_for_every_command():
 def test_a_write_that_meets_the_eviction_of_its_key_leaves_no_part(expires):
     with Cache(MB, MB) as cache:
         full, other = cache.clients
-        for seconds in 2, 8, 32:  # a node that is cut off ignores a clock that is moved, so a slow machine needs a later attempt
+        for seconds in 2, 8, 32:  # a node that is partitioned ignores a clock that is moved, so a slow machine needs a later attempt
             other.hset("session", "user", "ann")
             if expires:
                 other.expire("session", seconds)

@@ -235,7 +235,7 @@ def test_held_keys_keep_a_budget_while_a_member_is_down():
 
 
 @pytest.mark.long
-def test_a_node_that_is_cut_off_drops_nothing_until_it_is_full():
+def test_a_node_that_is_partitioned_drops_nothing_until_it_is_full():
     with nodes(3, "--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru") as cluster:
         a, b, c = cluster.clients
         with cut_off(cluster, 2):

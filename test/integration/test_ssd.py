@@ -613,7 +613,7 @@ def test_cold_keys_are_listed_through_another_group_and_move_with_their_slots(tm
 
 
 @pytest.mark.long
-def test_a_node_that_starts_over_saves_its_unsent_values_from_the_ssd(tmp_path):
+def test_a_node_that_resyncs_saves_its_unsent_values_from_the_ssd(tmp_path):
     with nodes([], ssd(tmp_path)) as (cluster, a, b):
         a.execute_command("DEBUG", "GOSSIP", "PAUSE")
         values = write(b, pages(SOME))

@@ -59,7 +59,7 @@ def test_all_voters_are_killed_at_once_and_lose_nothing():
         assert 0 < nodes[2].ttl("lock:a") <= 1000 and nodes[2].get("lock:a") == "0123456789" * 300_000
 
 
-def test_a_leader_that_is_cut_off_answers_nothing():
+def test_a_leader_that_is_partitioned_answers_nothing():
     with voting(3, 3) as (_, nodes):
         leader = leader_of(nodes)
         old, other = nodes[leader], nodes[leader - 1]

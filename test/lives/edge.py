@@ -116,14 +116,14 @@ def link_slow(leaf: Leaf, rng: random.Random) -> None:
     leaf.uplink.delay_s = 0
 
 
-def cut_off_nodes(life: Any) -> set[str]:
+def partitioned_nodes(life: Any) -> set[str]:
     return {name for outage in life.outages if outage.how == 'cut' and outage.ended == math.inf for name in outage.away}
 
 
 def upstream_changes(leaf: Leaf, _: random.Random) -> None:
     """In a partition, the leaf goes to the other side, which lacks writes that it has shown."""
     for dial in leaf.uplink.dials_since(time.monotonic()):
-        away = cut_off_nodes(leaf.life) or {dial.node.name}
+        away = partitioned_nodes(leaf.life) or {dial.node.name}
         leaf.uplink.barred += [node for node in leaf.life.nodes if (node.name in away) == (dial.node.name in away)]
         dial.hang_up()
     time.sleep(1.5)
@@ -202,7 +202,7 @@ class Edge(threading.Thread):
         rng = random.Random(f'{self.life.plan.seed} faults of leaves')
         try:
             while not self.stopping.wait(rng.uniform(1, 4)):
-                faults = [link_cut, link_cut, link_slow, restart] + [upstream_changes] * (20 if cut_off_nodes(self.life) else 3)
+                faults = [link_cut, link_cut, link_slow, restart] + [upstream_changes] * (20 if partitioned_nodes(self.life) else 3)
                 leaf, fault = rng.choice(self.leaves), rng.choice(faults)
                 with leaf.trouble(fault.__name__):
                     fault(leaf, rng)

@@ -17,7 +17,7 @@ LONG_S = TTL_S + 6.5  # an absent node has seen sessions expire, and has had 5 s
 
 def draw(rng, with_upgrade):
     """Each life has a long absence of a node without users, and a cut with users on the smaller side."""
-    absence, cut = rng.choice((idle_node_frozen, idle_node_cut_off)), rng.choice((users_with_minority, users_on_both_sides))
+    absence, cut = rng.choice((idle_node_frozen, idle_node_partitioned)), rng.choice((users_with_minority, users_on_both_sides))
     short = (restart, kill, new_machine, freeze, users_with_majority)
     if with_upgrade:
         return [rng.choice(short), rng.choice((upgrade, upgrade, upgrade_after_going_back)), rng.choice((absence, cut))]
@@ -106,7 +106,7 @@ def expect_refusal(life, stray, cause):
     until(life.patience_s, lambda: life.check() or all(logs().values()), lambda: f'the logs that name "{cause}": {logs()}')
     life.go_on(4)
     if stray.is_ready() or resets() != before:
-        raise RuntimeError(f'the stray process is ready, or members have started over: {before}, then {resets()}')
+        raise RuntimeError(f'the stray process is ready, or members have resynced: {before}, then {resets()}')
 
 
 def copy_starts(life, rng):
@@ -201,7 +201,7 @@ def idle_node_frozen(life, rng):
     node.resume()
 
 
-def idle_node_cut_off(life, rng):
+def idle_node_partitioned(life, rng):
     node = rng.choice(life.nodes)
     life.send_users_to(life.others([node]))
     life.cut_off([node], LONG_S)

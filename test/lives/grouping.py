@@ -19,8 +19,8 @@ Event = Callable[[Any, random.Random], None]
 def draw(rng: random.Random, is_founded: bool, has_logs: bool) -> tuple[list[Event], list[Event]]:
     """How the cluster grows, and what happens then. `is_founded`: the cluster begins with two groups, and not without any."""
     growth = [group_joins] * rng.randint(0, 1) if is_founded else [becomes_first_group, group_joins]
-    long = rng.choice((events.idle_node_frozen, events.idle_node_cut_off, events.users_with_minority,
-                       events.users_on_both_sides, events.users_on_both_sides, group_cut_off))
+    long = rng.choice((events.idle_node_frozen, events.idle_node_partitioned, events.users_with_minority,
+                       events.users_on_both_sides, events.users_on_both_sides, group_partitioned))
     short = [events.restart, events.kill, events.kill, events.new_machine, events.freeze]
     chosen = [long, *rng.sample(short, 1 + is_founded), *[rng.choice((group_restarts, everything_restarts))] * has_logs]
     rng.shuffle(chosen)
@@ -218,7 +218,7 @@ def any_group(life: Any, rng: random.Random) -> list[Any]:
     return life.fellows(rng.choice(life.nodes))
 
 
-def group_cut_off(life: Any, rng: random.Random) -> None:
+def group_partitioned(life: Any, rng: random.Random) -> None:
     life.cut_off(any_group(life, rng)[:None if life.cluster.network.apart else 1], rng.uniform(2, 6))
 
 

@@ -136,7 +136,7 @@ def test_an_empty_node_that_joins_nobody_takes_the_level_of_those_that_dial_it(o
         assert [c.mget("before", "at once") for c in clients] == [[b"1", b"2"]] * 3
 
 
-def test_a_founder_that_was_cut_off_from_its_cluster_says_so_and_no_write_is_lost(old):
+def test_a_founder_that_was_partitioned_from_its_cluster_says_so_and_no_write_is_lost(old):
     with Nodes(old, 2, join=[[], [0]]) as cluster:
         clients = cluster.clients()
         connected(clients)

@@ -71,7 +71,7 @@ static void a_copy_is_refused_whatever_its_clock_and_whom_it_joins(void **state)
     }
 }
 
-static void an_original_that_was_cut_off_gets_its_place_back_with_all_writes(void **state) {
+static void an_original_that_was_partitioned_gets_its_place_back_with_all_writes(void **state) {
     (void)state;
     for (int64_t cut_ms = 500; cut_ms < 400000; cut_ms *= 3) {
         start_cluster();
@@ -216,7 +216,7 @@ static void a_copy_does_not_end_the_grace_period_of_the_original(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(a_copy_is_refused_whatever_its_clock_and_whom_it_joins, end),
-        cmocka_unit_test_teardown(an_original_that_was_cut_off_gets_its_place_back_with_all_writes, end),
+        cmocka_unit_test_teardown(an_original_that_was_partitioned_gets_its_place_back_with_all_writes, end),
         cmocka_unit_test_teardown(a_restart_is_a_member_at_once_wherever_it_is, end),
         cmocka_unit_test_teardown(a_refused_copy_does_not_take_over_while_the_original_restarts, end),
         cmocka_unit_test_teardown(a_process_that_overlaps_with_the_one_before_takes_its_place, end),

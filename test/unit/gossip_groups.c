@@ -331,7 +331,7 @@ static void a_member_that_another_group_forgets_comes_back_in_both_gossips(void 
     assert_true(has(&sides[2], "late"));
 }
 
-static void a_node_that_starts_over_in_the_mesh_keeps_its_data(void **state) {
+static void a_node_that_resyncs_in_the_mesh_keeps_its_data(void **state) {
     (void)state;
     start_two_groups();
     write_to(&sides[3], "of b");
@@ -406,7 +406,7 @@ int main(void) {
         TEST(a_stored_table_fits_only_its_group),
         TEST(a_node_id_is_used_once_in_all_groups),
         TEST(a_member_that_another_group_forgets_comes_back_in_both_gossips),
-        TEST(a_node_that_starts_over_in_the_mesh_keeps_its_data),
+        TEST(a_node_that_resyncs_in_the_mesh_keeps_its_data),
         TEST(a_member_that_its_group_declares_gone_is_gone_in_the_mesh),
         TEST(join_counts_as_given_unless_it_leads_only_to_the_node_itself),
         TEST(an_expelled_member_stays_in_the_mesh_for_its_full_time_so_that_moves_wait),

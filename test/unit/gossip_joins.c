@@ -143,7 +143,7 @@ STORY(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data) {
     for (int beat = 1; beat <= 60; beat++) {
         introduce('a', "", 0);
         tells('a', .heartbeat = beat, .number = beat, .shards = "1 0 0 [a3]");
-        member('a')->replication->told.joined = true;
+        member('a')->replication->report.joined = true;
         pass(beat % 10 ? 1000 : 11000);
         assert_false(gossip_has_joined(g));
     }

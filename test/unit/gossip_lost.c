@@ -121,7 +121,7 @@ static void a_process_that_a_twin_has_displaced_is_waited_for(void **state) {
     start_evicted(1);
     member(11)->duplicate.former.incarnation = 99;
     member(11)->duplicate.former.until_us = stage.now_us + 3000 * MS;
-    member(11)->duplicate.former.process.told = member(11)->process.told = true;
+    member(11)->duplicate.former.process.is_known = member(11)->process.is_known = true;
     watch(SENT(HELD) | CALLS);
     say(11, MESSAGE_SEEK, "78 2 %" PRIu64 " 0", key);
     assert_non_null(strstr(take_events(), text_of("held 78 2 %" PRIu64 " 0 1 ", key))); /* the twin hears of no ghost */
@@ -546,7 +546,7 @@ static void all_keys_count_if_no_member_says_what_it_has(void **state) {
         if (why) begin_anew();
         if (why == LEVEL_1) config.level = puppets.level = LEVEL_FIRST;
         start_stopping(why != ALONE, hashes);
-        if (why == JOINING) member(1)->replication->told.joined = false;
+        if (why == JOINING) member(1)->replication->report.joined = false;
         for (int ms = 0; why == SILENT && ms < 1000; ms += 500, run(500)) assert_false(gossip_hand_over(g, &found));
         has_found(3, false, why == ALONE, why == JOINING);
         expect(why == SILENT ? "n1: lacking 1" : "");

@@ -91,7 +91,7 @@ static void all_nodes_may_be_replaced_within_seconds(void **state) {
     }
 }
 
-static void a_member_that_is_cut_off_keeps_its_day_while_others_are_replaced(void **state) {
+static void a_member_that_is_partitioned_keeps_its_day_while_others_are_replaced(void **state) {
     (void)state;
     start_cluster(5);
     sides[4].cut = true;
@@ -182,7 +182,7 @@ static void a_member_that_was_taken_for_replaced_brings_its_writes(void **state)
     assert_int_equal(count_of(&sides[0], MEMBER_UP), 3);
 }
 
-static void a_forgotten_process_that_comes_back_starts_over(void **state) {
+static void a_forgotten_process_that_comes_back_resyncs(void **state) {
     (void)state;
     start_cluster(3);
     sides[2].cut = true;
@@ -219,13 +219,13 @@ int main(void) {
         cmocka_unit_test_teardown(a_replaced_member_is_gone_after_a_minute_and_then_forgotten, end),
         cmocka_unit_test_teardown(a_member_whose_address_is_taken_is_gone_once_it_is_down, end),
         cmocka_unit_test_teardown(all_nodes_may_be_replaced_within_seconds, end),
-        cmocka_unit_test_teardown(a_member_that_is_cut_off_keeps_its_day_while_others_are_replaced, end),
+        cmocka_unit_test_teardown(a_member_that_is_partitioned_keeps_its_day_while_others_are_replaced, end),
         cmocka_unit_test_teardown(nodes_that_start_together_do_not_replace_each_other, end),
         cmocka_unit_test_teardown(a_node_that_comes_back_replaces_nobody, end),
         cmocka_unit_test_teardown(members_that_fall_silent_together_need_as_many_new_nodes, end),
         cmocka_unit_test_teardown(a_member_that_has_got_a_disk_is_expected_back, end),
         cmocka_unit_test_teardown(a_member_that_was_taken_for_replaced_brings_its_writes, end),
-        cmocka_unit_test_teardown(a_forgotten_process_that_comes_back_starts_over, end),
+        cmocka_unit_test_teardown(a_forgotten_process_that_comes_back_resyncs, end),
         cmocka_unit_test_teardown(new_nodes_replace_the_members_of_a_stored_table, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -121,7 +121,7 @@ STORY(writes_with_a_receipt_are_not_shown_as_unacknowledged) {
     assert_int_equal(info_of('a').behind, 1);
 }
 
-STORY(receipts_end_when_this_node_starts_over) {
+STORY(receipts_end_when_this_node_resyncs) {
     begin_heard("a");
     says('a', RECEIPT, "%d 1 1 2 0", 'm');
     assert_int_equal(having(0, 1), 1);
@@ -163,7 +163,7 @@ int main(void) {
         cmocka_unit_test(bad_questions_get_no_answer),
         cmocka_unit_test(a_receipt_counts_for_its_sender_its_shards_and_this_process),
         cmocka_unit_test(writes_with_a_receipt_are_not_shown_as_unacknowledged),
-        cmocka_unit_test(receipts_end_when_this_node_starts_over),
+        cmocka_unit_test(receipts_end_when_this_node_resyncs),
         cmocka_unit_test(a_digest_with_ghosts_does_not_count_and_an_older_one_counts_for_its_own_writes_at_most),
         cmocka_unit_test(bad_questions_and_answers_about_values_are_counted),
     };

@@ -84,7 +84,7 @@ static void replicas_are_retired_only_when_each_member_has_made_sure_of_the_plan
     for (int i = 0; i < 3; i++) assert_count(i, "3"), assert_int_equal(shard_applied(sides[i].shard)->count, 1);
 }
 
-static void a_write_that_only_a_member_that_is_cut_off_has_is_not_retired_away(void **state) {
+static void a_write_that_only_a_member_that_is_partitioned_has_is_not_retired_away(void **state) {
     (void)state;
     start_cluster(3);
     sides[0].region = "eu";
@@ -137,7 +137,7 @@ static void heal(void) {
     run(3 * RETIRED_MS);
 }
 
-static void a_node_with_late_writes_of_a_retired_replica_starts_over(void **state) {
+static void a_node_with_late_writes_of_a_retired_replica_resyncs(void **state) {
     (void)state;
     start_cluster(4);
     write_to(&sides[0], "k");
@@ -190,7 +190,7 @@ static void a_late_answer_of_a_retired_replica_is_not_applied(void **state) {
     assert_int_equal(stats_of(0).answers_late, 1);
 }
 
-static void of_two_parts_that_have_each_retired_the_other_one_starts_over(void **state) {
+static void of_two_parts_that_have_each_retired_the_other_one_resyncs(void **state) {
     (void)state;
     start_cluster(3);
     is_secure[0] = false;
@@ -214,12 +214,12 @@ static void of_two_parts_that_have_each_retired_the_other_one_starts_over(void *
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test_teardown(replicas_are_retired_only_when_each_member_has_made_sure_of_the_plan, end),
-        cmocka_unit_test_teardown(a_write_that_only_a_member_that_is_cut_off_has_is_not_retired_away, end),
+        cmocka_unit_test_teardown(a_write_that_only_a_member_that_is_partitioned_has_is_not_retired_away, end),
         cmocka_unit_test_teardown(a_token_of_a_retired_process_is_reached_unless_its_write_was_lost, end),
-        cmocka_unit_test_teardown(a_node_with_late_writes_of_a_retired_replica_starts_over, end),
+        cmocka_unit_test_teardown(a_node_with_late_writes_of_a_retired_replica_resyncs, end),
         cmocka_unit_test_teardown(a_late_delta_of_a_retired_replica_is_not_applied, end),
         cmocka_unit_test_teardown(a_late_answer_of_a_retired_replica_is_not_applied, end),
-        cmocka_unit_test_teardown(of_two_parts_that_have_each_retired_the_other_one_starts_over, end),
+        cmocka_unit_test_teardown(of_two_parts_that_have_each_retired_the_other_one_resyncs, end),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -96,7 +96,7 @@ static void a_peer_that_was_down_is_dialled_and_trusted_again(void **state) {
         cut = true;
         run(&a, &b, 12000);
         assert_int_equal(peer_of(&b).status, MEMBER_DOWN);
-        assert_int_equal(b.gossip->known[0]->replication->told.point, 0);
+        assert_int_equal(b.gossip->known[0]->replication->report.point, 0);
         write_to(&a, 0, "k");
         assert_int_equal(gossip_token(a.gossip, now(NULL).mono_us, &token), STATUS_OK);
         cut = false;
@@ -131,7 +131,7 @@ static void a_new_node_joins_a_peer_that_tells_no_point(void **state) {
     (void)state;
     struct member *peer = b.gossip->members[0];
     vclock_fini(&b.gossip->replication->points.reached);
-    peer->replication->told.point = 0;
+    peer->replication->report.point = 0;
     b.gossip->own.joined = b.gossip->own.has_writes = b.gossip->own.has_values = false;
     assert_true(gossip_has_joined(b.gossip));
     vclock_raise(&peer->replication->digests.latest[1], peer->replica, 1);

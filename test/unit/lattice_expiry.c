@@ -424,7 +424,7 @@ static void another_node_removes_the_key_if_its_writer_does_not(void) {
 }
 
 static void a_lone_node_holds_nothing(void) {
-    shard_set_company(node[A], false, 0);
+    shard_set_peers(node[A], false, 0);
     make_key();
     now = END;
     assert_int_equal(look(A), 1);

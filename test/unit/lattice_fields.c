@@ -13,7 +13,7 @@ static int begin(void **state) {
     cast_init(c, 1 << 20);
     for (int i = 0; i < ALL; i++) {
         shard_set_level(c->shard[i], LEVEL_LIFETIMES);
-        shard_set_company(c->shard[i], true, 0);
+        shard_set_peers(c->shard[i], true, 0);
     }
     return 0;
 }
@@ -203,7 +203,7 @@ static void a_counter_ends_on_a_node_that_has_not_heard_who_made_it_anew(void **
     count(c, B, 2100);
     expire(c, B, 5000, 2100);
     tell(c, B, A, 2200);
-    shard_set_company(c->shard[A], false, 0); /* so it leaves its former value to B, as earlier releases do */
+    shard_set_peers(c->shard[A], false, 0); /* so it leaves its former value to B, as earlier releases do */
     count(c, A, 2300);
     tell(c, A, C, 2400);
     shows(c, C, "11", 5000, 2400);

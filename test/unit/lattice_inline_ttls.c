@@ -19,7 +19,7 @@ static void begin(void) {
     cast_init(&cast, 1 << 26);
     for (int at = 0; at < ALL; at++) {
         shard_set_level(cast.shard[at], LEVEL_LIFETIMES);
-        shard_set_company(cast.shard[at], true, 0);
+        shard_set_peers(cast.shard[at], true, 0);
     }
 }
 

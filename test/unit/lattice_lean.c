@@ -201,7 +201,7 @@ static void a_purge_spares_the_ghost_of_a_concurrent_value(void **state) {
 static void an_expiry_of_a_loser_does_not_remove_the_ghost_of_the_winner(void **state) {
     (void)state;
     int64_t next;
-    shard_set_company(node[B], true, 0);
+    shard_set_peers(node[B], true, 0);
     shard_set_until(node[B], named("k"), bytes_str(zeros(LARGE)), now + 10, now);
     now++;
     set(A, "k", zeros(LARGE));

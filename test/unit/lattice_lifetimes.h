@@ -21,7 +21,7 @@ static inline void begin(void) {
     start_again();
     for (int at = A; at < ALL; at++) {
         shard_set_level(node[at], story_level);
-        shard_set_company(node[at], true, 0);
+        shard_set_peers(node[at], true, 0);
     }
 }
 

@@ -188,7 +188,7 @@ static void data_from_before_the_history_is_refused(void **state) {
     assert_int_equal(read_image(B, A, false), STATUS_ERR_STALE);
     assert_int_equal(tell_history(A, B), PAST_REPLACED);
     assert_int_equal(past_judge(cast.replicas[B], shard_applied(node[B])), PAST_TOO_OLD);
-    shard_reset(node[B], shard_self(node[B])); /* it starts over */
+    shard_reset(node[B], shard_self(node[B])); /* it resyncs */
 }
 
 /* B has retired OLD apart from A, which has taken so many steps since that its history cannot show the fork. */

@@ -223,7 +223,7 @@ static void live_with_sessions(uint64_t seed, uint64_t states[STEPS]) {
         set(at, "other", "keeps the table");
         shard_watch_use(node[at], true);
         shard_share_uses(node[at], (struct sharing){.hears = true});
-        shard_set_company(node[at], seed % 3, 0);
+        shard_set_peers(node[at], seed % 3, 0);
     }
     for (size_t i = 0, home = A; i < STEPS; i++, now += (int64_t)rng_below(&rng, 4)) {
         if (!rng_below(&rng, 8)) home = A + rng_below(&rng, 3);

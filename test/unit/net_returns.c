@@ -33,11 +33,11 @@ static void forget(const char *how) {
     live_s(2);
 }
 
-static void come_back(int times_started_over) {
+static void come_back(int times_resynced) {
     c->cut_off = false;
     live_s(15);
     EACH_HOME(h) {
-        assert_int_equal(info(h, "gossip_resets"), h == c ? times_started_over : 0);
+        assert_int_equal(info(h, "gossip_resets"), h == c ? times_resynced : 0);
         assert_int_equal(info(h, "gossip_audit_mismatches") + info(h, "members_in_grace"), 0);
         assert_int_equal(gossip_digest(h->node->gossip, -1), gossip_digest(a->node->gossip, -1));
     }
@@ -172,7 +172,7 @@ TEST(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_
     close_all();
 }
 
-TEST(a_member_that_starts_over_keeps_its_revocations_and_purges) {
+TEST(a_member_that_resyncs_keeps_its_revocations_and_purges) {
     open_all("");
     ask(a, "SET sess 1\nSET page 1 TAG t");
     cut_off();
@@ -183,7 +183,7 @@ TEST(a_member_that_starts_over_keeps_its_revocations_and_purges) {
     close_all();
 }
 
-TEST(a_member_that_starts_over_repeats_its_deletes_of_keys_that_no_node_has_written_since) {
+TEST(a_member_that_resyncs_repeats_its_deletes_of_keys_that_no_node_has_written_since) {
     for (int away_s = 0; away_s <= 150; away_s += 150) { /* then its replica is retired */
         open_all("");
         ask(a, "MSET of-a 1 again 1 changed 1\nHSET grown f 1\nINCR n");
@@ -199,7 +199,7 @@ TEST(a_member_that_starts_over_repeats_its_deletes_of_keys_that_no_node_has_writ
     }
 }
 
-TEST(a_member_that_starts_over_brings_back_no_revocation_that_was_ended) {
+TEST(a_member_that_resyncs_brings_back_no_revocation_that_was_ended) {
     open_all("");
     EACH_HOME(h) ask(h, "REVOKE of%d EX 9999", (int)(h - a));
     live_s(3);
@@ -283,12 +283,12 @@ int main(void) {
         cmocka_unit_test(two_sides_that_have_forgotten_each_other_merge),
         cmocka_unit_test(full_nodes_keep_the_floors_of_an_absent_member_and_its_later_increments_count),
         cmocka_unit_test(a_member_that_full_nodes_expel_loses_only_increments_of_counters_that_they_have_deleted),
-        cmocka_unit_test(a_member_that_starts_over_keeps_its_revocations_and_purges),
+        cmocka_unit_test(a_member_that_resyncs_keeps_its_revocations_and_purges),
         cmocka_unit_test(the_grace_period_ends_when_it_costs_too_much),
         cmocka_unit_test(a_node_that_leaves_takes_no_writes_unless_that_fails),
         cmocka_unit_test(the_removal_of_an_expired_key_is_no_write_that_a_stop_loses),
-        cmocka_unit_test(a_member_that_starts_over_repeats_its_deletes_of_keys_that_no_node_has_written_since),
-        cmocka_unit_test(a_member_that_starts_over_brings_back_no_revocation_that_was_ended),
+        cmocka_unit_test(a_member_that_resyncs_repeats_its_deletes_of_keys_that_no_node_has_written_since),
+        cmocka_unit_test(a_member_that_resyncs_brings_back_no_revocation_that_was_ended),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

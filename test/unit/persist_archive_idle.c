@@ -134,7 +134,7 @@ static void a_node_that_is_only_in_the_store_is_found_and_then_followed_closely(
     assert_cheap_hour();
 }
 
-static void the_stream_of_a_peer_that_is_cut_off_is_followed_at_once(void **state) {
+static void the_stream_of_a_peer_that_is_partitioned_is_followed_at_once(void **state) {
     (void)state;
     run(&w, 2 * HOUR);
     archive_alive(node[0]->archive, &node[1]->id, 1);
@@ -252,7 +252,7 @@ int main(int argc, char **argv) {
         TEST(idle_nodes_fill_a_store_that_was_emptied),
         TEST(writes_to_an_emptied_store_bring_a_check_and_do_not_hide_the_loss),
         TEST(a_node_that_is_only_in_the_store_is_found_and_then_followed_closely),
-        TEST(the_stream_of_a_peer_that_is_cut_off_is_followed_at_once),
+        TEST(the_stream_of_a_peer_that_is_partitioned_is_followed_at_once),
         TEST(a_copy_is_refused_whenever_it_starts),
         TEST(two_copies_that_start_together_are_both_refused),
         TEST(an_idle_node_that_stands_still_is_replaced_and_then_stops),

@@ -1,4 +1,4 @@
-/* The disk log and the object store of nodes that have writes without their values. */
+/* The write-ahead log and the object store of nodes that have writes without their values. */
 #include "test/unit/archive_world.h"
 #include "test/unit/lean.h"
 #include "test/unit/texts.h"

@@ -10,7 +10,7 @@
 #include "core/table.h"
 #include "lattice/values/hash.h"
 
-#define LAST_TOLD 128U
+#define LAST_SENT 128U
 
 enum list { SHARDS, PURGES, HELD, LOGOUTS, RECENT, LISTS };
 static const size_t BYTES_MAX[LISTS] = {[PURGES] = 128U << 10, [HELD] = 2U << 20, [LOGOUTS] = 2U << 20, [RECENT] = 2U << 20};
@@ -36,9 +36,9 @@ struct dependencies {
         size_t count, bytes;
     } lists[LISTS];
     uint32_t round; /* STABLE items so far */
-    uint64_t told_count;
-    struct buf told, processes;
-    uint64_t last_told[LAST_TOLD]; /* hashes of items, by their name */
+    uint64_t sent_count;
+    struct buf packed, processes;
+    uint64_t last_sent[LAST_SENT]; /* hashes of items, by their name */
     bool is_closed;
 };
 
@@ -230,24 +230,24 @@ static bool is_needed(const struct dependencies *all, const struct dependency *d
 }
 
 /* Skips items that were just sent, which hot keys and looping scripts would repeat. */
-static void pack_unless_told(struct dependencies *all, const struct dependency *d) {
-    size_t from = all->told.len, processes = all->processes.len;
-    dependency_pack(&all->told, &all->processes, d);
+static void pack_unless_sent(struct dependencies *all, const struct dependency *d) {
+    size_t from = all->packed.len, processes = all->processes.len;
+    dependency_pack(&all->packed, &all->processes, d);
     if (!depends_on_key(d->kind) && d->kind != DEPENDS_APPLIED) return;
-    uint64_t *last = &all->last_told[hash_of(all, d) % LAST_TOLD];
-    uint64_t hash = hash_content(bytes_of(all->told.data + from, all->told.len - from), all->round);
-    if (hash == *last && processes == all->processes.len) all->told.len = from;
+    uint64_t *last = &all->last_sent[hash_of(all, d) % LAST_SENT];
+    uint64_t hash = hash_content(bytes_of(all->packed.data + from, all->packed.len - from), all->round);
+    if (hash == *last && processes == all->processes.len) all->packed.len = from;
     *last = hash;
 }
 
 void dependencies_tell(struct dependencies *all, const struct dependency *d) {
     pthread_mutex_lock(&all->lock);
     if (is_needed(all, d)) add(all, d);
-    all->told_count += d->kind == DEPENDS_APPLIED;
-    if (!all->is_closed) pack_unless_told(all, d);
-    if (all->told.len && all->config.send) {
-        all->config.send(all->config.arg, buf_bytes(&all->told));
-        all->told.len = 0;
+    all->sent_count += d->kind == DEPENDS_APPLIED;
+    if (!all->is_closed) pack_unless_sent(all, d);
+    if (all->packed.len && all->config.send) {
+        all->config.send(all->config.arg, buf_bytes(&all->packed));
+        all->packed.len = 0;
     }
     pthread_mutex_unlock(&all->lock);
 }
@@ -302,7 +302,7 @@ void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, c
 
 struct dependencies_size dependencies_size(struct dependencies *all) {
     pthread_mutex_lock(&all->lock);
-    struct dependencies_size size = {0, all->account.held, all->told_count};
+    struct dependencies_size size = {0, all->account.held, all->sent_count};
     for (enum list list = HELD; list <= RECENT; list++) size.keys += all->lists[list].count;
     for (enum list list = 0; list < LISTS; list++) size.bytes += all->lists[list].bytes;
     pthread_mutex_unlock(&all->lock);
@@ -313,14 +313,14 @@ static void clear(struct dependencies *all) {
     for (enum list list = 0; list < LISTS; list++)
         while (oldest(all, list)) discard(all, oldest(all, list));
     table_fini(&all->entries, &all->account);
-    buf_fini(&all->told);
+    buf_fini(&all->packed);
     buf_fini(&all->processes);
-    all->round++; /* invalidates last_told */
+    all->round++; /* invalidates last_sent */
 }
 
-void dependencies_end_request(struct dependencies *all, struct buf *told) {
+void dependencies_end_request(struct dependencies *all, struct buf *packed) {
     pthread_mutex_lock(&all->lock);
-    buf_pour(&all->told, told);
+    buf_pour(&all->packed, packed);
     clear(all);
     pthread_mutex_unlock(&all->lock);
 }

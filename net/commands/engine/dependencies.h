@@ -93,7 +93,7 @@ void dependencies_add(struct dependencies *all, const struct dependency *d);
 void dependencies_tell(struct dependencies *all, const struct dependency *d);
 typedef void dependency_taker(struct dependencies *all, const struct dependency *d);
 void dependencies_unpack(struct dependencies *all, struct bytes items, dependency_taker *take); /* items with indexes of their own */
-void dependencies_end_request(struct dependencies *all, struct buf *told);                      /* empties the table */
+void dependencies_end_request(struct dependencies *all, struct buf *packed);                    /* empties the table */
 
 /* Fills in the dependency with the kind, group, shard and id of *d. All states of a key count as one kind. */
 bool dependencies_find(struct dependencies *all, struct dependency *d);
@@ -104,7 +104,7 @@ bool dependencies_any(struct dependencies *all, bool (*test)(void *arg, const st
 void dependencies_hand_over(struct dependencies *all, void (*visit)(void *arg, const struct dependency *d), void *arg);
 
 struct dependencies_size {
-    uint64_t keys, bytes, told; /* told: the states sent so far */
+    uint64_t keys, bytes, sent; /* told: the states sent so far */
 };
 struct dependencies_size dependencies_size(struct dependencies *all);
 

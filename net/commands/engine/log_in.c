@@ -4,7 +4,7 @@
 
 #define STEP_US 10000 /* delays are rounded to this, so that a flood of logins causes few wakeups */
 
-static const struct wait_reason LOGIN = {.name = "login", .state_bytes = sizeof(bool), .is_told = true};
+static const struct wait_reason LOGIN = {.name = "login", .state_bytes = sizeof(bool), .is_woken = true};
 
 static int64_t note(struct call *call, struct attempt *attempt, bool is_right) {
     struct session *s = call->session;

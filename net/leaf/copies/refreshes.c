@@ -133,11 +133,11 @@ void refresh_take_answer(struct copies *all, const struct copy_fetch *f) {
     struct copy *c = f->copy;
     struct refresh *r = c->refresh;
     if (!r) return;
-    int64_t told_ms = c->content == CONTENT_VALUE ? copy_shown_expiry(all, c) : 0;
-    bool has_grown = told_ms > r->confirmed_ms;
-    if (told_ms < r->confirmed_ms || (has_grown && (r->is_overtaken || f->refresh.until_ms == r->wanted_ms))) r->wanted_ms = 0;
-    if (told_ms != r->confirmed_ms) r->sends = 0;
-    r->confirmed_ms = told_ms;
+    int64_t shown_ms = c->content == CONTENT_VALUE ? copy_shown_expiry(all, c) : 0;
+    bool has_grown = shown_ms > r->confirmed_ms;
+    if (shown_ms < r->confirmed_ms || (has_grown && (r->is_overtaken || f->refresh.until_ms == r->wanted_ms))) r->wanted_ms = 0;
+    if (shown_ms != r->confirmed_ms) r->sends = 0;
+    r->confirmed_ms = shown_ms;
     if (is_pending(r)) copy_show_expiry(all, c, r->wanted_ms);
 }
 

@@ -68,7 +68,7 @@ struct copy_table {
     struct user *user; /* the upstream user; NULL before the first login */
     struct matcher *stale_rules, *expired_rules, *refresh_rules;
     struct mem_account account;
-    uint64_t told_bytes;
+    uint64_t counted_bytes;
 };
 
 struct copy_fetch {

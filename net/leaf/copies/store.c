@@ -15,9 +15,9 @@ void copies_unlock(struct copies *all, uint32_t shard) {
     struct copy_table *t = &all->tables[shard];
     struct shard *values = all->node->shards[shard];
     if (shard_wrote_since_mark(values)) shard_stable(values, shard_applied(values));
-    if (t->told_bytes != t->account.held) {
-        atomic_fetch_add(&all->table_bytes, t->account.held - t->told_bytes);
-        t->told_bytes = t->account.held;
+    if (t->counted_bytes != t->account.held) {
+        atomic_fetch_add(&all->table_bytes, t->account.held - t->counted_bytes);
+        t->counted_bytes = t->account.held;
         atomic_store_explicit(&t->slots, t->copies.slots, memory_order_relaxed);
         atomic_store_explicit(&t->homes, t->copies.cap, memory_order_relaxed);
     }

@@ -39,7 +39,7 @@ struct order {
     struct buf processes;
     bool *unmet; /* for each shard: it needs a review. NULL: none does */
     bool is_complete;
-    uint64_t charged, told, table_bytes, purges;
+    uint64_t charged, sent, table_bytes, purges;
     unsigned rounds_left;
 };
 
@@ -167,9 +167,9 @@ static void end_round(struct shared *all) {
     list_sources(all->host->node, &stable);
     for (struct fifo_link *link = all->orders.first; link; link = link->behind) {
         struct order *o = link->item;
-        uint64_t told = dependencies_size(o->dependencies).told;
-        if (told != o->told) o->rounds_left = ROUNDS_TO_FOLD;
-        o->told = told;
+        uint64_t sent = dependencies_size(o->dependencies).sent;
+        if (sent != o->sent) o->rounds_left = ROUNDS_TO_FOLD;
+        o->sent = sent;
         if (!o->rounds_left) continue;
         o->rounds_left--;
         dependencies_tell(o->dependencies, &stable);

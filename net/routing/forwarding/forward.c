@@ -21,8 +21,8 @@
 #define INPUT_SHARE 256U /* of maxmemory-clients */
 
 /* A client that has half-closed its connection still gets its replies, but must not pop an item. */
-static const struct wait_reason REPLIES = {.name = "another node", .is_told = true, .outlasts_input = true, .is_for_nodes = true};
-static const struct wait_reason ITEMS = {.name = "items at another node", .is_told = true, .is_elsewhere = true};
+static const struct wait_reason REPLIES = {.name = "another node", .is_woken = true, .outlasts_input = true, .is_for_nodes = true};
+static const struct wait_reason ITEMS = {.name = "items at another node", .is_woken = true, .is_elsewhere = true};
 
 static const struct carrier *carrier_of(const struct session *s) {
     return s->host->router->sole ? s->host->router->sole->carrier : &route_carrier;

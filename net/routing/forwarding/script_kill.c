@@ -47,7 +47,7 @@ static void end_questions(struct session *s, void *state) {
 }
 
 static const struct wait_reason ANSWERS = {
-    .name = "script kill", .state_bytes = sizeof(struct questions), .is_told = true, .outlasts_input = true, .cancel = end_questions};
+    .name = "script kill", .state_bytes = sizeof(struct questions), .is_woken = true, .outlasts_input = true, .cancel = end_questions};
 
 /* A node that is down runs no script for this one. */
 static void on_closed(void *questions, uint64_t stream) {

@@ -9,11 +9,11 @@
 
 struct copy_streams {
     struct host *host;
-    int64_t ping_us;                        /* when the next ping is due; 0: the node has no leaves */
-    _Atomic int64_t told_us[GROUP_NUMBERS]; /* the group's changes before this time have come */
-    pthread_mutex_t lock;                   /* guards the fields below */
-    unsigned map_changes;                   /* when `slots` was made */
-    struct buf slots;                       /* (group text)*, with the packed slots of each group that has some */
+    int64_t ping_us;                            /* when the next ping is due; 0: the node has no leaves */
+    _Atomic int64_t complete_us[GROUP_NUMBERS]; /* the group's changes before this time have come */
+    pthread_mutex_t lock;                       /* guards the fields below */
+    unsigned map_changes;                       /* when `slots` was made */
+    struct buf slots;                           /* (group text)*, with the packed slots of each group that has some */
 };
 
 /* Both groups have keys of a slot that moves. */
@@ -46,7 +46,7 @@ static uint64_t most_entries(const struct host *h) {
 static void begin_pings(struct copy_streams *c, int64_t now_us) {
     struct holders holders = slot_map_holders(host_slot_map(c->host));
     for (const uint8_t *group = holders.groups; group < holders.groups + holders.count; group++)
-        if (*group > GROUP_OWN && route_look(route_to(c, *group)).is_welcome) atomic_store(&c->told_us[*group], now_us);
+        if (*group > GROUP_OWN && route_look(route_to(c, *group)).is_welcome) atomic_store(&c->complete_us[*group], now_us);
 }
 
 int64_t copy_streams_step(struct copy_streams *c, int64_t now_us) {
@@ -93,7 +93,7 @@ void copy_streams_take(const struct route_link *link, enum serving_item item, st
     } else if (item == ITEM_COPY_INVALID) {
         copy_index_invalidate(host_copy_index(c->host), unpack_at_most(u, COPY_ID_MAX));
     } else if (item == ITEM_COPIES_PONG) {
-        atomic_store(&c->told_us[link->number], (int64_t)unpack_at_most(u, INT64_MAX));
+        atomic_store(&c->complete_us[link->number], (int64_t)unpack_at_most(u, INT64_MAX));
     } else {
         slot_set_unpack(u, &slots);
         suspect(link, &slots);
@@ -122,12 +122,12 @@ void copy_streams_each_age(struct copy_streams *c, void (*visit)(void *arg, uint
     const struct slot_map *map = host_slot_map(c->host);
     pthread_mutex_lock(&c->lock);
     int64_t now_us = node_now(c->host->node).mono_us;
-    if (!slot_map_may_be_stale(map, now_us)) atomic_store(&c->told_us[GROUP_OWN], now_us);
+    if (!slot_map_may_be_stale(map, now_us)) atomic_store(&c->complete_us[GROUP_OWN], now_us);
     if (c->map_changes != atomic_load(&map->changes)) list_slots(c, map);
     for (struct unpacker u = {buf_bytes(&c->slots), false}; unpack_more(&u);) {
-        int64_t told_us = atomic_load(&c->told_us[unpack_number(&u)]);
+        int64_t complete_us = atomic_load(&c->complete_us[unpack_number(&u)]);
         struct bytes slots = unpack_text(&u);
-        if (told_us < now_us) visit(arg, (uint64_t)(now_us - told_us + MS - 1) / MS, slots);
+        if (complete_us < now_us) visit(arg, (uint64_t)(now_us - complete_us + MS - 1) / MS, slots);
     }
     pthread_mutex_unlock(&c->lock);
 }

@@ -26,7 +26,7 @@ struct cell {
 
 struct hot_cache {
     struct staleness *shared;
-    uint64_t bytes, bytes_max, told_bytes, hits, fill_ids;
+    uint64_t bytes, bytes_max, counted_bytes, hits, fill_ids;
     unsigned ticks;
     uint64_t draws;
     struct slot_set wanted[2]; /* slots with hot keys, in this sweep and the previous one */
@@ -119,8 +119,8 @@ void hot_cache_tick(struct hot_cache *s, uint64_t bytes_max, int64_t now_us) {
         s->wanted[0] = (struct slot_set){0};
     }
     s->bytes_max = bytes_max;
-    atomic_fetch_add(&s->shared->bytes, s->bytes - s->told_bytes);
+    atomic_fetch_add(&s->shared->bytes, s->bytes - s->counted_bytes);
     atomic_fetch_add(&s->shared->hits, s->hits);
-    s->told_bytes = s->bytes;
+    s->counted_bytes = s->bytes;
     s->hits = 0;
 }

@@ -143,10 +143,10 @@ void remote_session_unblock(struct remote_session *s, bool with_error) {
     if (!remote_session_is_aside(s)) try_unblock(s);
 }
 
-/* A wait without `is_told` never wakes the runner, so the session polls, with backoff. */
+/* A wait without `is_woken` never wakes the runner, so the session polls, with backoff. */
 static void keep_parked(struct remote_session *s) {
     int64_t due_us = s->client->wait.due_us;
-    if (!s->client->wait.reason->is_told) {
+    if (!s->client->wait.reason->is_woken) {
         int64_t now_us = node_now(s->client->host->node).mono_us;
         if (!s->parked_us) s->parked_us = now_us;
         due_us = min_i64(due_us, now_us + min_i64(POLL_US + (now_us - s->parked_us) / 8, POLL_US_MAX));

@@ -1,6 +1,6 @@
 """Baskets are hashes that are changed at chosen moments of a partition, by the events of absences.py.
 
-The name of a basket tells what happens to it. *Far* is the node that is cut off, and *home* is another one."""
+The name of a basket tells what happens to it. *Far* is the node that is partitioned, and *home* is another one."""
 from apps.application import Application
 from history import outlives
 from users import seen

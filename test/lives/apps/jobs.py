@@ -1,4 +1,4 @@
-"""A queue on a decided key. The client of each node pushes jobs and takes jobs, also while that node is cut off."""
+"""A queue on a decided key. The client of each node pushes jobs and takes jobs, also while that node is partitioned."""
 import bisect
 import itertools
 
