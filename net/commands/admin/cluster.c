@@ -313,7 +313,7 @@ static bool may_leave(struct call *call) {
     struct departure l = kept ? *kept : (struct departure){before_stop_new(g), now_us + (s->host->ports.run ? LEAVE_LOOK_US : 0), true};
     struct before_stop *before_stop = l.before_stop;
     if (!kept) atomic_fetch_add(&call->node->leaves, 1);
-    bool has_slices = atomic_load(&call->node->memory.reserved);
+    bool has_slices = atomic_load(&call->node->memory.reserved) || node_has_slow(call->node); /* both may yet write */
     if (l.may_write) before_stop_mark(before_stop);
     l.may_write = has_slices || now_us < l.admitted_us;
     struct before_stop_news news = before_stop_look(before_stop);

@@ -151,7 +151,7 @@ static INLINED enum verdict admit_guarded(struct call *call, unsigned flags) {
 /* Peers reject the writes of a node that has left the cluster. */
 static INLINED enum verdict admit_member(struct call *call, unsigned flags) {
     if (likely(!(flags & COMMAND_WRITE) || !atomic_load_explicit(&call->node->leaves, memory_order_relaxed))) return GATE_RUN;
-    if (wait_must_end(&call->session->wait) || routing_is_remote(call)) return GATE_RUN;
+    if (has_begun_writing(call) || routing_is_remote(call)) return GATE_RUN;
     return gate_refuse(call, "TRYAGAIN the node has got ANNEAL LEAVE, and takes no more writes");
 }
 
