@@ -184,10 +184,12 @@ static struct edge_request put_flush(struct edge *e, const struct edge_site *sit
     e->wants_flush = false;
     e->is_flushing = true;
     KEYS_EACH (k, e) {
-        if (may_write(e, site, k))
+        if (may_write(e, site, k)) {
             add_version(e, site, k, BY_FLUSH);
-        else
-            k->may_vanish = k->is_closed = true;
+            continue;
+        }
+        k->may_vanish = k->is_closed = true;
+        k->has_rivals |= k->last > k->replicated + 1; /* the member may have only the later of two versions, so the earlier one stays */
     }
     words_put(c, "FLUSHALL");
     return (struct edge_request){REQUEST_FLUSH, .is_blind = true, .sent_us = edge_now(e)};
