@@ -11,6 +11,7 @@
 #include "sim/connection/connection.h"
 #include "sim/connection/padding.h"
 #include "sim/devices/memory.h"
+#include "sim/judges/key_text.h"
 
 #define KEY_BYTES_MAX 64U
 #define FETCH_PERCENT 30 /* of the misses, as if their client waited. The other values must come by themselves */
@@ -222,12 +223,14 @@ static void judge_loss(struct run *r, uint32_t index, const struct located *key)
     }
 }
 
-/* For the model, the end of a lost key is a DEL. */
-static void tell_model(struct run *r, const struct located *key) {
+/* For the model, the end of a lost key is a DEL, and the end of a lost field an HDEL. */
+static void tell_model(struct run *r, const struct located *key, struct model_op op, uint64_t counter) {
     struct model_seen seen[ORIGINS_MAX];
     struct replica_id self = self_of(key->node);
-    struct model_op op = {.kind = MODEL_DEL, .shard = key->shard, .seen = seen, .seen_count = vector_of(key->node, key->shard, seen)};
-    op.at = (struct model_seen){self.node, self.incarnation, shard_own(key->node->shards[key->shard]) + 1};
+    op.shard = key->shard;
+    op.seen = seen;
+    op.seen_count = vector_of(key->node, key->shard, seen);
+    op.at = (struct model_seen){self.node, self.incarnation, counter};
     for (op.key = 0; op.key < MODEL_KEYS; op.key++) {
         char name[16];
         struct key_ref ref;
@@ -252,7 +255,27 @@ static void note_loss(struct run *r, const struct shard *shard, uint64_t key_has
     buf_put(&current.lost, &key_hash, sizeof key_hash);
     if (key.node && r->verbose) printf("%10lld n%u finds values of shard %u lost\n", (long long)world_now_us(r->world), index, key.shard);
     if (key.node && is_member(r, index) && !is_given_up_for_command(&key)) judge_loss(r, index, &key);
-    if (key.node && is_whole && !swarm_deletes(&r->swarm)) tell_model(r, &key);
+    if (key.node && is_whole && !swarm_deletes(&r->swarm)) tell_model(r, &key, (struct model_op){.kind = MODEL_DEL}, shard_own(shard) + 1);
+    memory_switch(caller);
+}
+
+/* A bit for each of the model's fields of which the shard has a ghost. */
+static uint32_t lacked_fields(const struct shard *shard, uint64_t key_hash) {
+    uint32_t fields = 0;
+    for (uint32_t field = 0; field < MODEL_FIELDS; field++) {
+        char name[16];
+        name_key(name, sizeof name, 'f', field);
+        if (key_lacks_field(shard, key_hash, bytes_str(name))) fields |= 1U << field;
+    }
+    return fields;
+}
+
+static void note_lost_fields(struct run *r, const struct shard *shard, uint64_t key_hash, uint32_t fields) {
+    struct memory *caller = memory_switch(NULL);
+    struct located key;
+    owner_of(r, shard, key_hash, &key);
+    for (uint32_t field = 0; key.node && !swarm_deletes(&r->swarm) && field < MODEL_FIELDS; field++)
+        if (fields >> field & 1) tell_model(r, &key, (struct model_op){.kind = MODEL_HDEL, .field = field}, shard_own(shard));
     memory_switch(caller);
 }
 
@@ -327,9 +350,11 @@ static bool watch_ending(ending *end, bool is_whole, struct shard *shard, uint64
     bool is_lost = ends && !r->swarm.caps;
     if (ends && r->swarm.caps) judge_loss_in_cache(r, shard, key_hash);
     if (is_lost) note_loss(r, shard, key_hash, is_whole);
+    uint32_t fields = is_lost && !is_whole ? lacked_fields(shard, key_hash) : 0;
     enum cause before = journal_set_cause(CAUSE_EVICTION);
     current.is_ending = true;
     bool has_ended = end(shard, key_hash, sum, now_ms);
+    if (has_ended && fields) note_lost_fields(r, shard, key_hash, fields);
     current.is_ending = false;
     journal_set_cause(before);
     return has_ended;

@@ -2,6 +2,7 @@
 
 #include <ctype.h>
 
+#include "lattice/cache/lacked.h"
 #include "lattice/storage/state.h"
 
 #define SHOWN_BYTES 12U
@@ -43,4 +44,8 @@ void key_text(struct shard *shard, struct key_ref ref, int64_t now_ms, struct bu
     buf_printf(out, "%s%s", key && key_visible(key, now_ms) ? "there" : "none", shard_has_ghosts(shard, ref.hash) ? ", ghosts" : "");
     if (key) key_each(shard, key, put_element, out);
     shard_unlock(shard);
+}
+
+bool key_lacks_field(const struct shard *shard, uint64_t key_hash, struct bytes name) {
+    return lacked_element(shard, key_hash, shard_field_hash(shard, KIND_FIELD, name));
 }

@@ -57,7 +57,7 @@ static bool was_evicted(const struct run *r, const struct node *node, const stru
     const struct shard *shard = node->shards[s->shard];
     uint64_t key = journal_key(node, 0, s->key);
     uint64_t copy = revival_hidden_hash(shard, key, s->app == APP_FIELD ? bytes_str(STORY_FIELD) : (struct bytes){0});
-    if (swarm_deletes(&r->swarm) && journal_evicted(key)) return true;
+    if (swarm_deletes(&r->swarm) && (journal_evicted(key) || journal_evicted(copy))) return true;
     return r->swarm.budget && (has_exceeded_budget(r, key) || has_exceeded_budget(r, copy));
 }
 
