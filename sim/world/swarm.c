@@ -20,7 +20,7 @@ void swarm_unset(struct swarm *s) {
 void swarm_print(const struct swarm *given) {
     for (int i = 0; i < swarm_count; i++) {
         int64_t value = *swarm_at((struct swarm *)(uintptr_t)given, i);
-        if (value != SWARM_UNSET) printf(" --%s %lld", swarm_table[i].name, (long long)value);
+        if (value != SWARM_UNSET && value >= swarm_table[i].least) printf(" --%s %lld", swarm_table[i].name, (long long)value);
     }
 }
 

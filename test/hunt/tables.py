@@ -4,7 +4,7 @@ import pathlib
 import re
 
 HERE = pathlib.Path(__file__).resolve().parent
-CAUSES, FAILING_RUNS = 2, 3  # sections of known-failures.md
+KNOWN_DEFECTS = 1  # the section of known-failures.md
 KnownFailure = collections.namedtuple("KnownFailure", "name commit command")
 
 
@@ -30,4 +30,4 @@ def pairs_never_drawn(test):
 
 
 def known_failures():
-    return [KnownFailure(name, commit, *quoted(command)) for name, commit, command, _ in rows("known-failures.md", FAILING_RUNS)]
+    return [KnownFailure(name, commit, *quoted(command)) for name, _, _, commit, command in rows("known-failures.md", KNOWN_DEFECTS)]

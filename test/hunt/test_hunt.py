@@ -2,6 +2,7 @@
 import itertools
 import json
 import pathlib
+import re
 import subprocess
 
 import pytest
@@ -32,11 +33,14 @@ def test_the_table_has_the_excuses_and_missing_pairs_of_the_code(test):
     assert tables.pairs_never_drawn(test) == coverage.never_drawn()
 
 
-@pytest.mark.parametrize("page, table, cells", [("excuses.md", 0, 4), ("known-failures.md", tables.CAUSES, 4),
-                                                ("known-failures.md", tables.FAILING_RUNS, 4)])
+@pytest.mark.parametrize("page, table, cells", [("excuses.md", 0, 4), ("known-failures.md", tables.KNOWN_DEFECTS, 5)])
 def test_each_row_is_complete(page, table, cells):
     assert tables.rows(page, table)
     assert [row for row in tables.rows(page, table) if len(row) != cells or not all(row)] == []
+
+
+def test_each_known_defect_names_a_commit():
+    assert [failure.name for failure in tables.known_failures() if not re.fullmatch("[0-9a-f]{8}", failure.commit)] == []
 
 
 def test_a_seed_that_outgrows_its_memory_fails():
@@ -95,7 +99,7 @@ def test_the_report_counts_excuses_and_names_pairs(records, monkeypatch):
 
 
 def test_a_known_failure_that_passes_is_not_called_mended(records, monkeypatch, capsys):
-    monkeypatch.setattr(tables, "rows", lambda _, table: [["one", "abc", "`true`", "what"], ["two", "abc", "`false`", "what"]])
+    monkeypatch.setattr(tables, "rows", lambda _, table: [["one", "a", "b", "abc", "`true`"], ["two", "a", "b", "abc", "`false`"]])
     hunt.replay_known(records)
     assert "one: true\n    passes this time, which does not show that it is mended\ntwo: false\n    fails: " in capsys.readouterr().out
 

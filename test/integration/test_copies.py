@@ -101,7 +101,7 @@ def write(client, name, count, counter="visits"):
 @pytest.mark.skipif(not can_revert(), reason="a process cannot be reverted here: that needs ptrace, x86-64 and no sanitizer")
 @pytest.mark.parametrize("later, counter", [(50, "visits"), (2000, "others")], ids=["fewer writes than it forgot", "more"])
 def test_a_reverted_process_resyncs_and_saves_the_writes_that_it_cannot_send(later, counter):
-    """More increments of one counter than it forgot are a known defect (test/hunt/known-failures.md)."""
+    """More increments of one counter than it forgot are a limit (net/docs/cluster.md)."""
     with Cluster(3, "--threads", "1") as cluster:
         a, b, c = clients_of(cluster)
         write(c, "old", 1)  # a pipeline has a connection of its own
