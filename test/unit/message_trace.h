@@ -3,6 +3,9 @@
 #ifndef ANNEAL_TEST_MESSAGE_TRACE_H
 #define ANNEAL_TEST_MESSAGE_TRACE_H
 
+#ifndef _GNU_SOURCE
+#define _GNU_SOURCE /* for net_system.h */
+#endif
 #include <inttypes.h>
 
 #include "core/big_endian.h"
