@@ -70,6 +70,14 @@ static bool must_pack(const struct replay *r, const struct replay_slices *s) {
     return r->packs && (s->tail.plain_bytes || s->wire.body.len > r->long_bytes);
 }
 
+void replay_pack_body(struct replay_slices *s, bool keeps_end) {
+    struct buf *body = &s->wire.body;
+    assert(!keeps_end || (body->len && !body->data[body->len - 1]));
+    packed_text_add(&s->tail, bytes_of(body->data, body->len - keeps_end));
+    body->len = 0;
+    if (keeps_end) wire_u64(&s->wire, 0);
+}
+
 /* A merge ends first. Waiting for it would not do, since gossip may have stopped. */
 bool replay_slice_memory(const struct replay *r, uint32_t index, struct replay_slices *s, size_t elements, struct vclock *applied) {
     struct shard *shard = r->shards[index];
@@ -123,7 +131,7 @@ bool replay_write_slice(const struct replay *r, uint32_t index, struct replay_sl
         s->image = NULL;
     }
     bool is_done = !s->holds || add_spilled(shard, s);
-    if (must_pack(r, s)) packed_text_add(&s->tail, buf_bytes(&s->wire.body)), s->wire.body.len = 0;
+    if (must_pack(r, s)) replay_pack_body(s, !is_done);
     if (!is_done) return false;
     struct packed_text tail = s->tail;
     s->tail = (struct packed_text){0};

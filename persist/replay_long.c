@@ -96,8 +96,7 @@ bool long_image_pack(struct replay_slices *s) {
         l->freed_bytes += slice->frames.len;
         packed_text_fini(slice);
     }
-    packed_text_add(&s->tail, buf_bytes(plain));
-    plain->len = 0;
+    replay_pack_body(s, s->holds && l->packed == count_slices(l));
     if (l->freed_bytes >= PURGE_BYTES) l->freed_bytes = 0, mem_purge();
     if (l->packed < count_slices(l)) return false;
     long_image_free(l);

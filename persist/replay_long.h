@@ -10,6 +10,8 @@ void long_image_begin(const struct replay *r, uint32_t shard, struct replay_slic
 void long_image_prepare(struct replay_slices *s);                                                        /* image_prepare */
 bool long_image_go_on(struct replay_slices *s);                                                          /* image_go_on */
 bool long_image_pack(struct replay_slices *s); /* moves a slice to s->tail. True, and s->packing is freed, after the last one */
+/* Compresses the body into `tail`. `keeps_end`: the 0 that ends the units stays, since spilled values go in before it. */
+void replay_pack_body(struct replay_slices *s, bool keeps_end);
 void long_image_free(struct long_image *l);
 
 enum replay_form { REPLAY_WHOLE, REPLAY_PIECE, REPLAY_LAST_PIECE };

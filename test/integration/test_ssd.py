@@ -529,6 +529,15 @@ def test_ten_times_the_memory_comes_back_from_the_store(tmp_path, has_checkpoint
 
 
 @pytest.mark.long
+def test_a_long_shard_with_many_slices_of_spilled_keys_is_stored(tmp_path):
+    with nodes(ssd(tmp_path / "lost"), options=stores.on_directory(tmp_path / "store")) as (cluster, a):
+        values = write(a, {b"{one}" + key: value for key, value in pages(MANY).items()})
+        stores.checkpointed(a)
+        stores.flushed(a)
+        check(restored(cluster, []), values)
+
+
+@pytest.mark.long
 def test_the_store_has_the_values_that_an_edge_has_evicted(tmp_path):
     with nodes(EDGE, [], options=stores.on_directory(tmp_path)) as (cluster, edge, large):
         values = write(edge, pages(SOME))
