@@ -44,10 +44,10 @@ class Nodes(Cluster):
 
     def __init__(self, binary, count, *options, join=None, own=None):
         """join: for each node, the nodes that it names; by default, all."""
-        self.binary, self.join = binary, join
+        self.join = join
         self.pages = [free_port() for _ in range(count)]
         self.is_founded = False
-        super().__init__(count, "--shards", "8", *options, own=own, awaits_level=False)
+        super().__init__(count, "--shards", "8", *options, own=own, awaits_level=False, binary=binary)
         self.is_founded = True
 
     def start(self, i, *options, loaded=True, binary=None):
