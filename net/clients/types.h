@@ -1,4 +1,4 @@
-/* What clients see of each type, beside its commands. lattice/README.md has the steps to add a type. */
+/* The keyspace events and read commands of each type. lattice/README.md has the steps to add a type. */
 #ifndef ANNEAL_NET_CLIENTS_TYPES_H
 #define ANNEAL_NET_CLIENTS_TYPES_H
 
