@@ -56,12 +56,13 @@ static bool has_digest_of(const struct gossip *g, const struct member *m) {
     return m->replication->report.joined && m->replication->digests.later <= m->replication->digests.number;
 }
 
-/* A node in a majority waits only replaced_ms for an absent member, which seldom has writes that all others lack. */
+/* A node in a majority waits only replaced_ms for an absent member, which seldom has writes that all others lack. A suspect member is
+ * always awaited, since it still counts for that majority. */
 static bool has_enough_digests(const struct gossip *g) {
     bool may_skip = g->config.replaced_ms && members_have_majority(g);
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        bool is_away = member_status_of(g, m) > MEMBER_UP && member_silence_us(g, m, m->heard_us) / MS >= g->config.replaced_ms;
+        bool is_away = member_status_of(g, m) >= MEMBER_DOWN && member_silence_us(g, m, m->heard_us) / MS >= g->config.replaced_ms;
         if (!has_digest_of(g, m) && !(may_skip && is_away)) return false;
     }
     return true;
