@@ -47,6 +47,7 @@ static void join_entries(struct shard *shard, const struct unit *u, const struct
     handle_begin_change(shard, &handle);
     for (size_t i = 0; i < count; i++) handle_join_increment(shard, &handle, &entries[i]);
     handle_end_change(shard, &handle);
+    if (was_live && !key_live(handle.key)) removal_suspect(shard, u->key_hash); /* a floor has reset the counter */
     handle_settle(shard, &handle, was_live);
 }
 

@@ -98,10 +98,11 @@ static void revoke_if_ended(struct call *call, const struct final_key *key, cons
     bool meant = call->ending == ENDS_ANYWAY || (call->ending == ENDS_IF_HERE && key->existed);
     if (!meant || !is_gone(call, key) || place_is_revoked(call, place)) return;
     if (events_collected) command_notify(call, events);
+    enum removal_reason reason = place_peek(call, place) ? REMOVAL_EMPTIED : REMOVAL_NONE; /* else the command has recorded it */
     /* A shard allows fewer revocations of absent keys, and this key must not count as absent. No client sees the empty value, since the
      * shard stays locked. */
     if (key->existed) shard_set(place->shard, place->ref, bytes_str(""), false, call->now_ms);
-    place_revoke(call, place, key->lasts_ms, REMOVAL_NONE);
+    place_revoke(call, place, key->lasts_ms, reason);
     if (events_collected) command_notify_plainly(call);
 }
 
