@@ -277,7 +277,7 @@ static bool run_with_leaves(const struct command_line *line, uint64_t seed, stru
     struct swarm swarm;
     begin_run(line, seed, &swarm);
     limit_run(line, swarm.ops + swarm.leaf_nodes);
-    struct edge_result result = edge_run(seed, &swarm, line->verbose);
+    struct edge_result result = edge_run(seed, &swarm, line->verbose, line->watch);
     print_tally();
     total->failed += result.has_failed;
     total->trace ^= result.trace;

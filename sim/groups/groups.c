@@ -5,8 +5,11 @@
 #include <stdlib.h>
 
 #include "core/log.h"
+#include "lattice/values/hash.h"
 #include "net/node/mesh.h"
+#include "sim/devices/memory.h"
 #include "sim/groups/misses.h"
+#include "sim/judges/key_text.h"
 #include "sim/judges/retired.h"
 
 #define IDLE_S 8
@@ -50,18 +53,26 @@ static void on_stopped(void *trial, uint32_t index, const char *why) {
 
 static void watch_key(struct trial *t, uint32_t index) {
     struct node *node = world_node(t->world, index);
-    uint8_t stored[DATABASE_HEAD_BYTES + NAME_BYTES];
-    struct key_ref ref;
-    unsigned database = (unsigned)strtoul(t->watch + 1, NULL, 10) % DATABASES;
     struct bytes key = bytes_str(t->watch);
-    uint32_t shard = node_locate(node, database ? database_store(database, key, stored) : key, &ref);
-    shard_lock(node->shards[shard]);
-    bool has = shard_peek(node->shards[shard], ref, world_time_ms(t->world));
-    shard_unlock(node->shards[shard]);
-    if (has != t->servers[index].has_watched)
-        printf("%10lld n%u %s %s, of slot %u and shard %u\n", (long long)trial_now(t), index, has ? "holds" : "drops", t->watch,
-               slot_of(key), shard);
-    t->servers[index].has_watched = has;
+    struct buf line = {0};
+    struct memory *caller = memory_switch(NULL);
+    for (unsigned database = 0; database < DATABASES_MAX; database++) {
+        uint8_t stored[DATABASE_HEAD_BYTES + NAME_BYTES];
+        struct key_ref ref;
+        size_t start = line.len;
+        uint32_t shard = node_locate(node, database ? database_store(database, key, stored) : key, &ref);
+        buf_printf(&line, "; database %u, shard %u: ", database, shard);
+        size_t head = line.len;
+        key_text(node->shards[shard], ref, node_now(node).wall_ms, &line);
+        if (line.len - head == strlen("none")) line.len = start;
+    }
+    uint64_t text = line.len ? hash_content(buf_bytes(&line), 0) : 0;
+    if (!line.len) buf_put_str(&line, ": none");
+    if (text != t->servers[index].watched)
+        printf("%10lld n%u %s, slot %u%.*s\n", (long long)trial_now(t), index, t->watch, slot_of(key), (int)line.len, (char *)line.data);
+    t->servers[index].watched = text;
+    buf_fini(&line);
+    memory_switch(caller);
 }
 
 static void on_step(void *trial, uint32_t index, const struct gossip_event *event) {

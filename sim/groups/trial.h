@@ -93,7 +93,8 @@ struct server {
     struct buf pushed;     /* the messages to that connection */
     struct voting *voting; /* NULL: the node is no voter */
     uint64_t lost_keys, awaited_save;
-    bool has_joined, is_limited, has_watched;
+    uint64_t watched; /* the hash of what --watch has printed last */
+    bool has_joined, is_limited;
     int64_t tick_us, stop_us;
     unsigned changes;
     uint64_t takes; /* a bit for each of some keys whose writes it would take */

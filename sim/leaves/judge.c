@@ -9,7 +9,7 @@
 
 #define SLACK_US 20000
 #define CLOCK_US 5000                /* expiries count in milliseconds */
-#define PATIENCE_US (10 * SECOND_US) /* a leaf that hears no member answers within this time */
+#define PATIENCE_US (12 * SECOND_US) /* the longest automatic upstream-timeout-ms is 10 s, and runs from the next PING */
 
 static const char *const KINDS[] = {"DEL", "REVOKE", "PEXPIRE", "PURGE", "FLUSHALL", "a value"};
 

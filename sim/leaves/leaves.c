@@ -74,12 +74,12 @@ static void run_with_faults(struct edge *e) {
         edge_sliding_check(e);
 }
 
-struct edge_result edge_run(uint64_t seed, const struct swarm *swarm, bool is_verbose) {
+struct edge_result edge_run(uint64_t seed, const struct swarm *swarm, bool is_verbose, const char *watch) {
     struct edge *e = mem_zero(1, sizeof *e);
     e->swarm = swarm;
     e->sessions = FIRST_SESSION;
     e->healed_us = INT64_MAX;
-    e->trial = trial_open(seed, swarm, is_verbose, NULL);
+    e->trial = trial_open(seed, swarm, is_verbose, watch);
     e->trial->clients = edge_members_open(e);
     e->leaves = mem_zero((size_t)swarm->leaf_nodes, sizeof *e->leaves);
     for (uint32_t i = 0; i < swarm->leaf_nodes; i++) sim_leaf_init(e, i);

@@ -50,6 +50,6 @@ struct edge_result {
     uint64_t trace;
     struct edge_counts counts;
 };
-struct edge_result edge_run(uint64_t seed, const struct swarm *swarm, bool is_verbose);
+struct edge_result edge_run(uint64_t seed, const struct swarm *swarm, bool is_verbose, const char *watch);
 
 #endif
