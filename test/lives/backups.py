@@ -10,6 +10,7 @@ from nodes import Node, info, servers
 
 KEYS = 12
 FAR_MS = 4_000_000_000_000
+PATIENCES = 20  # a pass through a small node in another region takes minutes. The tool itself gives up if it makes no progress
 
 
 class Spare(Node):
@@ -56,7 +57,7 @@ class Backups:
         words += ['--patience', str(self.life.patience_s)] + ['--partial'] * self.is_partial
         lost, stalls = self.lost_keys(), len(self.life.stalls)
         with self.life.cluster.network.inside(node.i):
-            done = subprocess.run(['timeout', '600', *words], capture_output=True, text=True)
+            done = subprocess.run(['timeout', str(PATIENCES * self.life.patience_s), *words], capture_output=True, text=True)
         self.life.note(f'{action}: {done.stdout.strip() or done.stderr[-200:]}')
         has_lost = 'no node has the values' in done.stderr and self.lost_keys() > lost
         is_slow = any(self.life.plan.limits) or len(self.life.stalls) > stalls

@@ -27,7 +27,7 @@ def parse():
     p = argparse.ArgumentParser(description=__doc__)
     p.add_argument('--seeds', type=int, default=1, help='how many lives (%(default)s)')
     p.add_argument('--first', type=int, default=random.SystemRandom().randrange(1 << 30), help='the first seed; a new one if not given')
-    p.add_argument('--jobs', type=int, default=3 * os.cpu_count(), help='lives side by side (%(default)s)')
+    p.add_argument('--jobs', type=int, default=(3 * os.cpu_count() + 1) // 2, help='lives side by side (%(default)s)')
     other = p.add_mutually_exclusive_group()
     other.add_argument('--release', help='build this version or commit, and run all nodes with it; no upgrades')
     other.add_argument('--binary', metavar='PATH', help='run all nodes with this program; no upgrades')
