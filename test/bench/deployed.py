@@ -81,7 +81,8 @@ def measure_commands(figures, clusters, commands, args):
         for system in spread.in_turns(list(clusters), args.turns):
             cpu_us, output = take_turn(clusters[system], command, depth, requests, args.sessions)
             figures.add(figure + " cpu", "us", system, (cpu_us - overhead_us[system]) / requests)
-            figures.add(figure + " p99", "ms", system, loads.benchmark_result(output)["p99"])
+            for percentile in "p50", "p99":
+                figures.add(f"{figure} {percentile}", "ms", system, loads.benchmark_result(output)[percentile])
 
 
 def measure_recovery(figures, system, cluster, parts, sessions):
