@@ -314,12 +314,13 @@ static void follow_map(struct trial *t, uint32_t index) {
     if (trial_draw(t, 100) < t->swarm->ambushes) world_ambush(t->world, trial_draw(t, 8 * trip_us));
 }
 
+/* Another group may give a frozen node up before its peers suspect it. */
 static bool reaches_group(struct trial *t, uint32_t index) {
     struct member_line members[2 * WORLD_NODES_MAX];
     size_t room = sizeof members / sizeof *members, count = gossip_roll(t->servers[index].host.node->gossip, members, room);
     for (uint32_t i = 0; i < t->nodes; i++) {
         bool is_reached = i == index || !world_node(t->world, i) || !trial_is_in(t, i, swarm_group(t->swarm, index));
-        for (size_t k = 0; k < count && k < room; k++)
+        for (size_t k = 0; k < count && k < room && !world_stands_still(t->world, i); k++)
             is_reached |= members[k].id.node == world_node_id(t->world, i) && members[k].connected && members[k].status == MEMBER_UP;
         if (!is_reached) return false;
     }

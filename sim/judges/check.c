@@ -488,16 +488,26 @@ static bool lists(struct bytes keys, const char *wanted) {
     return false;
 }
 
+/* A node that was replaced stays a member for some time. */
+static bool knows_down_member(const struct node *node) {
+    struct member_info *members = NULL;
+    bool is_down = false;
+    for (size_t i = node_list_members(node, &members); i--;) is_down |= members[i].status == MEMBER_DOWN;
+    mem_free(members);
+    return is_down;
+}
+
 /* A node lists the keys that it has evicted. The whole node is asked later, since keys expire. */
 static void check_listing(struct run *r, uint32_t index, uint32_t whole) {
     struct buf keys = {0};
     char key[64];
     uint64_t digest = digest_of(r, index);
+    bool has_down_member = r->swarm.dead || knows_down_member(world_node(r->world, index));
     buf_put_bytes(&keys, client_await(r, index, 2, (const char *[]){"KEYS", "*"}));
     world_run(r->world, world_now_us(r->world) + 2000 * same_time_ms(r));
     client_touches(r, whole); /* or its KEYS may repair an expiry, and list a key by a write that the digests lack */
     /* That refusal is right: a member that is down may have a key that no other names. */
-    bool is_refused = r->swarm.dead && reply_begins(buf_bytes(&keys), "-TRYAGAIN");
+    bool is_refused = has_down_member && reply_begins(buf_bytes(&keys), "-TRYAGAIN");
     if (!is_refused && all_agree(r) && digest_of(r, index) == digest && !evicted_on(r, whole)) {
         r->counts.listings++;
         for (struct bytes all = client_ask(r, whole, 2, (const char *[]){"KEYS", "*"}); !r->failed && next_text(&all, key, sizeof key);)
