@@ -13,8 +13,8 @@
  *
  *   field := how (1) | tag (8)     value := clock (8)      the field without a name is the floor
  *
- * When there are too many, the oldest ones are replaced by the **floor**: a purge of all tags. FLUSHALL replaces all of them by the floor,
- * unless other groups share them: their values have not gone.
+ * When there are too many, the oldest ones are replaced by the **floor**: a purge of all tags. FLUSHALL replaces all that lie in the past by the
+ * floor, unless other groups share them: their values have not gone.
  *
  * All shards of a node look purges up in one table, `struct purges`, which follows that hash. A node that finds a purged value removes it by a write of
  * its own, like DEL. So merges know nothing of purges.

@@ -3,6 +3,7 @@
 
 #include "core/big_endian.h"
 #include "core/hlc.h"
+#include "core/minmax.h"
 #include "core/order.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/writes.h"
@@ -78,24 +79,18 @@ bool shard_join_purge(struct shard *shard, struct bytes field, uint64_t clock, i
     return true;
 }
 
-/* The table has these purges already, so it does not change during the loop. */
-static void write_again(struct shard *shard, const struct purges *p, int64_t now_ms) {
+/* The floor stays in the past, or it would take values of all tags that other nodes write next. */
+void purges_flushed(struct shard *shard, int64_t now_ms) {
+    const struct purges *p = purges_fed_by(shard);
     const struct purge *one;
-    if (p->floor.clock[PURGE_HARD]) write_floor(shard, 0, now_ms);
-    for (size_t at = 0; (one = table_next(&p->table, &at));)
+    if (!p) return;
+    uint64_t last = p->floor.clock[PURGE_HARD], now = (uint64_t)now_ms << 16;
+    for (size_t at = 0; !p->sums && (one = table_next(&p->table, &at));)
+        last = later_clock(last, min_u64(now, later_clock(one->clock[PURGE_HARD], one->clock[PURGE_SOFT])));
+    if (last) write_floor(shard, last, now_ms);
+    for (size_t at = 0; (one = table_next(&p->table, &at));) /* the table has these purges already, so it does not change */
         for (enum purge_how how = 0; how < PURGE_HOWS; how++)
             if (one->clock[how] > p->floor.clock[PURGE_HARD]) write_purge(shard, one->tag, how, one->clock[how], now_ms);
-}
-
-void purges_flushed(struct shard *shard, int64_t now_ms) {
-    struct purges *p = purges_fed_by(shard);
-    const struct purge *one;
-    if (p && p->sums) write_again(shard, p, now_ms);
-    if (!p || p->sums) return;
-    uint64_t last = p->floor.clock[PURGE_HARD];
-    for (size_t at = 0; (one = table_next(&p->table, &at));)
-        last = later_clock(last, later_clock(one->clock[PURGE_HARD], one->clock[PURGE_SOFT]));
-    if (last) write_floor(shard, last, now_ms);
 }
 
 /* ------------------------------------------------------------- purged values */

@@ -154,6 +154,17 @@ static void flushall_forgets_no_purge(void **state) {
     says(other, "MGET a b", "*2\r\n" NIL X);
 }
 
+static void flushall_after_a_purge_spares_the_next_values_of_other_tags(void **state) {
+    (void)state;
+    says(n, "PURGE t", OK);
+    says(n, "FLUSHALL", OK);
+    wall_ms += 10;
+    says(other, "SET a x TAG t", OK);
+    says(other, "SET b x TAG u", OK);
+    tell(n, other);
+    says(other, "MGET a b", "*2\r\n" NIL X);
+}
+
 static void the_oldest_purges_become_one_of_all_tags(void **state) {
     (void)state;
     n->purges.most = 16;
@@ -354,6 +365,7 @@ int main(void) {
         ON_TWO_NODES(parts_that_arrive_after_their_key_was_removed_are_purged),
         ON_TWO_NODES(new_tags_do_not_save_old_members),
         ON_TWO_NODES(flushall_forgets_no_purge),
+        ON_TWO_NODES(flushall_after_a_purge_spares_the_next_values_of_other_tags),
         ON_TWO_NODES(the_oldest_purges_become_one_of_all_tags),
         ON_TWO_NODES(purged_values_go_though_nobody_asks_for_them),
         ON_A_NODE(a_value_has_64_tags_at_most),
