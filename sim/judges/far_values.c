@@ -5,6 +5,7 @@
 #include "gossip/replication/grace.h"
 #include "gossip/services/holders.h"
 #include "lattice/cache/lacked.h"
+#include "lattice/merging/merging.h"
 #include "lattice/replication/lean.h"
 #include "net/commands/engine/command.h"
 #include "net/node/tier/tier.h"
@@ -164,6 +165,14 @@ bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const
 
 static bool is_member(struct run *r, uint32_t index) { return world_node(r->world, index) && !world_times_given_up(r->world, index); }
 
+/* A merge in slices has not brought all keys yet, although the shard's vector covers them. */
+static bool awaits_merge(const struct located *key) {
+    struct shard *shard = lock_shard_of(key);
+    bool awaits = shard_is_merging(shard) && !shard_holds_whole(shard, key->hash, 0);
+    shard_unlock(shard);
+    return awaits;
+}
+
 static bool is_held(const struct located *key) {
     struct shard *shard = lock_shard_of(key);
     bool holds = shard_holds_whole(shard, key->hash, 0);
@@ -216,7 +225,7 @@ static void judge_loss(struct run *r, uint32_t index, const struct located *key)
         run_fail(r, index, "deletes a key as lost, and the writers of its values run");
     for (uint32_t i = 0; i < world_node_count(r->world); i++) {
         struct located other = {world_node(r->world, i), key->shard, key->hash};
-        if (i == index || !is_member(r, i) || is_lacked(&other)) continue;
+        if (i == index || !is_member(r, i) || is_lacked(&other) || awaits_merge(&other)) continue;
         if (!has_writes_of(other.node, key->node, key->shard) || !has_writes_of(key->node, other.node, key->shard)) continue;
         if (!excuse(EXCUSE_FAR_VALUE_LOST, has_hash(&current.extinct[i], key->hash)))
             run_fail(r, index, "deletes a key as lost, and n%u has its values", i);
