@@ -136,6 +136,12 @@ bool far_value_was_lost(struct run *r, uint32_t index, const char *key) {
     return excuse(EXCUSE_FAR_VALUE_LOST, has_hash(&current.lost, at.hash));
 }
 
+bool far_value_is_away(struct run *r, uint32_t index, const char *key) {
+    struct located at;
+    if (!r->swarm.caps || !locate(r, index, key, &at)) return false;
+    return excuse(EXCUSE_FAR_VALUE_LOST, is_lacked(&at) && gossip_value_is_away(at.node->gossip, at.hash));
+}
+
 static void fetch(void *arg) {
     const struct located *key = arg;
     shard_lock(key->node->shards[key->shard]);

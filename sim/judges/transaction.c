@@ -81,6 +81,8 @@ static bool read_triple(struct run *r, uint32_t index, struct bytes reply, const
     }
     bool has_lost = (strcmp(texts[0], texts[2]) != 0 && far_value_was_lost(r, index, t->string)) ||
                     (strcmp(texts[1], texts[2]) != 0 && far_value_was_lost(r, index, t->hash));
+    const char *keys[] = {t->string, t->hash, t->sorted};
+    for (int i = 0; i < 3; i++) has_lost = has_lost || (!*texts[i] && far_value_is_away(r, index, keys[i]));
     if (has_lost) return false;
     bool is_torn = strcmp(texts[0], texts[1]) != 0 || strcmp(texts[0], texts[2]) != 0;
     if (t->is_torn) *t->is_torn = is_torn;
