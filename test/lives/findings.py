@@ -7,12 +7,12 @@ import re
 OVERWRITTEN = 'setting', 'article', 'photo', 'record', 'journal'
 
 
-def causes(plan):
-    """Words of the findings that the plan allows."""
+def causes(plan, has_stalled):
+    """Words of the findings that the plan allows. On a machine that stalls, round trips really are long."""
     is_outgrown = 'counters_outgrow_small_nodes' in str(plan)
     allowed = {'saves no writes': not plan.store and not all(plan.logs),
                'voters. Without it': plan.voters and plan.regions > 1,
-               'evicted-reads-ms waits': any(plan.limits) and plan.has_links,
+               'evicted-reads-ms waits': any(plan.limits) and (plan.has_links or has_stalled),
                'Ghosts and counters take': len(set(plan.limits)) > 1 and (not plan.ordinary_bytes or is_outgrown),
                'to and from the object store whole': plan.store and not plan.has_ordinary_nodes and not plan.features()['256-shards'],
                'writing revoked keys like banned:*': True,
@@ -20,9 +20,10 @@ def causes(plan):
     return [words for words, has_cause in allowed.items() if has_cause]
 
 
-def judge(plan, log, keys, verdict):
+def judge(plan, log, keys, verdict, has_stalled=False):
     for text in re.findall(r' # doctor: (.*)', log):
         shown = [key for key in keys if key in text]
         verdict.check('a finding shows no key', not shown, 'key in a finding', shown, text)
-        verdict.check('a finding has a cause', any(words in text for words in causes(plan)), 'finding without a cause', text)
+        has_cause = any(words in text for words in causes(plan, has_stalled))
+        verdict.check('a finding has a cause', has_cause, 'finding without a cause', text)
     return verdict

@@ -605,7 +605,7 @@ class Life:
             node.stop(is_last=node is self.fellows(node)[-1])
             self.cluster.complaints += node.taints()
             with open(os.path.join(node.dir, 'log'), errors='replace') as log:
-                findings.judge(self.plan, log.read(), {op.key for op in self.ops}, verdict)
+                findings.judge(self.plan, log.read(), {op.key for op in self.ops}, verdict, bool(self.stalls))
         health.judge(self, verdict)
         for start in self.cluster.starts():
             judges.judge_process(start, verdict, self.tally)
