@@ -7,7 +7,6 @@
 #include "core/log.h"
 #include "lattice/values/hash.h"
 #include "net/node/mesh.h"
-#include "sim/devices/memory.h"
 #include "sim/groups/misses.h"
 #include "sim/judges/key_text.h"
 #include "sim/judges/retired.h"
@@ -55,7 +54,6 @@ static void watch_key(struct trial *t, uint32_t index) {
     struct node *node = world_node(t->world, index);
     struct bytes key = bytes_str(t->watch);
     struct buf line = {0};
-    struct memory *caller = memory_switch(NULL);
     for (unsigned database = 0; database < DATABASES_MAX; database++) {
         uint8_t stored[DATABASE_HEAD_BYTES + NAME_BYTES];
         struct key_ref ref;
@@ -72,7 +70,6 @@ static void watch_key(struct trial *t, uint32_t index) {
         printf("%10lld n%u %s, slot %u%.*s\n", (long long)trial_now(t), index, t->watch, slot_of(key), (int)line.len, (char *)line.data);
     t->servers[index].watched = text;
     buf_fini(&line);
-    memory_switch(caller);
 }
 
 static void on_step(void *trial, uint32_t index, const struct gossip_event *event) {
