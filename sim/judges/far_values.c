@@ -171,19 +171,19 @@ bool far_value_missed(struct run *r, uint32_t index, int argc, const char *const
 
 static bool is_member(struct run *r, uint32_t index) { return world_node(r->world, index) && !world_times_given_up(r->world, index); }
 
-/* A merge in slices has not brought all keys yet, although the shard's vector covers them. */
-static bool awaits_merge(const struct located *key) {
-    struct shard *shard = lock_shard_of(key);
-    bool awaits = shard_is_merging(shard) && !shard_holds_whole(shard, key->hash, 0);
-    shard_unlock(shard);
-    return awaits;
-}
-
 static bool is_held(const struct located *key) {
     struct shard *shard = lock_shard_of(key);
     bool holds = shard_holds_whole(shard, key->hash, 0);
     shard_unlock(shard);
     return holds;
+}
+
+/* A merge in slices has not brought all keys yet, although the shard's vector covers them. */
+static bool awaits_merge(const struct located *key) {
+    struct shard *shard = lock_shard_of(key);
+    bool is_merging = shard_is_merging(shard);
+    shard_unlock(shard);
+    return is_merging && !is_held(key);
 }
 
 /* The dot is as `node` numbers it. */

@@ -81,8 +81,9 @@ def measure_commands(figures, clusters, commands, args):
         for system in spread.in_turns(list(clusters), args.turns):
             cpu_us, output = take_turn(clusters[system], command, depth, requests, args.sessions)
             figures.add(figure + " cpu", "us", system, (cpu_us - overhead_us[system]) / requests)
+            result = loads.benchmark_result(output)
             for percentile in "p50", "p99":
-                figures.add(f"{figure} {percentile}", "ms", system, loads.benchmark_result(output)[percentile])
+                figures.add(f"{figure} {percentile}", "ms", system, result[percentile])
 
 
 def measure_recovery(figures, system, cluster, parts, sessions):
