@@ -46,6 +46,8 @@ static void shard_clear(struct shard *shard) {
     storage_clear(shard);
     assert(shard->account.bytes == 0);
     cache_keys_fini(shard);
+    last_deletes_fini(shard);
+    buf_fini(&cache_of(shard)->adds);
     revoked_fini(shard);
     heat_fini(&cache_of(shard)->heat, &shard->aside);
     forget_fini(shard);
@@ -195,7 +197,10 @@ void shard_unlock(struct shard *shard) {
     shard_assert_held(shard);
     if (replication_of(shard)->planned_resets.len) fold_add_floors(shard);
     if (shard->config.total && has_changed(shard)) tell_total(shard);
-    replication_of(shard)->clock_held = false;
+    if (replication_of(shard)->clock_held) {
+        replication_of(shard)->clock_held = false;
+        end_conditions(shard);
+    }
     if (cache_of(shard)->last_tracked) release_watched(shard);
     else release(shard);
 }
@@ -204,6 +209,7 @@ uint64_t shard_mem_about(const struct shard *shard) { return __atomic_load_n(&sh
 
 bool shard_remembers(const struct shard *shard) {
     shard_assert_held(shard);
+    if (last_deletes_await_stability(shard)) return true;
     return replication_of(shard)->log.count || dead_bytes(shard) || replication_of(shard)->floors || cache_of(shard)->revoked.waiting || replication_of(shard)->remainders.cause;
 }
 
@@ -213,6 +219,7 @@ bool shard_stable(struct shard *shard, const struct vclock *stable) {
     bool confirmed = forget_stable(shard, stable, NULL);
     revoked_stable(shard, stable);
     remainders_stable(shard, stable);
+    last_deletes_stable(shard, stable);
     overtaken_tidy(shard);
     return confirmed;
 }

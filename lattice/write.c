@@ -17,8 +17,10 @@ static inline void part_written(struct shard *shard, struct key_ref ref, int64_t
 /* ----------------------------------------------------------------- strings */
 
 /* Returns the key for a write that replaces all of it. */
-static struct key *key_for_set(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+static struct key *key_for_set(struct shard *shard, struct key_ref ref, int64_t now_ms, bool *is_update) {
     struct key *key = key_for_write(shard, ref, now_ms);
+    struct view view;
+    *is_update = key && cache_of(shard)->marks == MARK_TIMED && is_update_of(shard, ref.hash, key_string_element(key, &view), false);
     choose_marks(shard, INT64_MIN, now_ms);
     if (!set_clears(key)) return key;
     key_clear(shard, key, REMOVAL_NONE, now_ms);
@@ -50,18 +52,24 @@ static void set_keeping_expiry(struct shard *shard, struct key_ref ref, struct b
     else write_own_expiry(shard, ref, at_ms, now_ms);
 }
 
+static void replace_key(struct shard *shard, struct key_ref ref, struct bytes value, const struct patch *patch, int64_t at_ms, int64_t now_ms) {
+    bool is_update;
+    struct key *key = key_for_set(shard, ref, now_ms, &is_update);
+    uint64_t plain = is_update ? shard_begin_condition(shard, WRITE_IF_PRESENT) : 0;
+    if (cache_of(shard)->marks && at_ms != EXPIRY_NEVER) cache_of(shard)->marks |= MARK_TIMED;
+    write_patched(shard, ref, key, KIND_STRING, (struct bytes){0}, value, patch, now_ms);
+    if (at_ms != EXPIRY_NEVER) write_own_expiry(shard, ref, at_ms, now_ms);
+    if (is_update) shard_end_condition(shard, plain);
+}
+
 void shard_set(struct shard *shard, struct key_ref ref, struct bytes value, bool keep_ttl, int64_t now_ms) {
     if (keep_ttl) set_keeping_expiry(shard, ref, value, NULL, now_ms);
-    else if (!shortcut_set(shard, ref, value, EXPIRY_NEVER, now_ms))
-        write_element(shard, ref, key_for_set(shard, ref, now_ms), KIND_STRING, (struct bytes){0}, value, now_ms);
+    else if (!shortcut_set(shard, ref, value, EXPIRY_NEVER, now_ms)) replace_key(shard, ref, value, NULL, EXPIRY_NEVER, now_ms);
     key_written(shard, ref, false);
 }
 
 void string_set_until(struct shard *shard, struct key_ref ref, struct bytes value, const struct patch *patch, int64_t at_ms, int64_t now_ms) {
-    struct key *key = key_for_set(shard, ref, now_ms);
-    if (cache_of(shard)->marks && at_ms != EXPIRY_NEVER) cache_of(shard)->marks |= MARK_TIMED;
-    write_patched(shard, ref, key, KIND_STRING, (struct bytes){0}, value, patch, now_ms);
-    if (at_ms != EXPIRY_NEVER) write_own_expiry(shard, ref, at_ms, now_ms);
+    replace_key(shard, ref, value, patch, at_ms, now_ms);
     key_written(shard, ref, false);
 }
 

@@ -38,12 +38,6 @@ static int64_t rule_ms_of(struct shard *shard, struct bytes name) {
 
 /* --------------------------------------------------------------------- SET NX */
 
-void shard_begin_add(struct shard *shard, struct bytes name) {
-    if (rule_ms_of(shard, name)) shard_write_at(shard, shard->clock + ((CLOCK_OF_ADD - shard->clock) & CLOCK_OF_ADD_MASK));
-}
-
-void shard_end_add(struct shard *shard) { shard->clock += is_add_clock(shard->clock); }
-
 static bool differs(const struct sibling *s, struct bytes value) { return !bytes_equal(bytes_of(s->data, s->len), value); }
 
 static bool add_hides_set(const struct shard *shard, const struct element *string) {
@@ -79,16 +73,15 @@ static bool is_settled(const struct shard *shard, const struct key *key, const s
     return one->counter == &shard->config.cache_keys->dropped_adds && key && !add_hides_set(shard, key_string_element(key, &view));
 }
 
-/* A key waits while a merge or a command works on it in slices. An unfinished copy is left alone, as by DEL (filling.h). */
+/* An unfinished copy is left alone, as by DEL (filling.h). */
 void cache_keys_delete_stale(struct shard *shard, int64_t now_ms) {
-    const struct unmerged *unmerged = replication_of(shard)->unmerged;
     struct buf found = stale_of(shard)->found;
     const struct stale_key *all = (void *)found.data;
     stale_of(shard)->found = (struct buf){0};
     for (size_t i = 0; i < found.len / sizeof *all; i++) {
         uint64_t hash = all[i].hash;
         struct key *key = shard_key_by_hash(shard, hash);
-        if ((unmerged && unmerged_has(unmerged, hash)) || shard_reserver(shard, hash)) {
+        if (key_is_busy(shard, hash)) {
             delete_later(shard, hash, all[i].counter);
         } else if (is_entry(shard, key, hash) && !key_is_unfinished(shard, key) && !is_settled(shard, key, &all[i])) {
             key_clear_all(shard, key, hash, REMOVAL_STALE_FILL, now_ms);

@@ -49,10 +49,6 @@ static inline bool time_raise(_Atomic int64_t *time_ms, int64_t to_ms) {
     return was_ms < to_ms;
 }
 
-/* Call these around the write of a SET NX. They mark its clock if the key is a cache key. */
-void shard_begin_add(struct shard *shard, struct bytes name);
-void shard_end_add(struct shard *shard);
-
 /* The time in INVALIDATION_KEY if a process of this node has written it; else 0. */
 int64_t shard_own_invalidation(const struct shard *shard);
 

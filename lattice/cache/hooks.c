@@ -2,6 +2,7 @@
 #include "lattice/cache/awaited.h"
 #include "lattice/cache/evicted_keys.h"
 #include "lattice/cache/lacked.h"
+#include "lattice/cache/losers.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/tombstones.h"
 #include "lattice/cache/shortcuts.h"
@@ -67,6 +68,7 @@ static void removed(struct shard *shard, const struct key *key, uint64_t hash, b
 
 static void joined(struct shard *shard, const struct handle *handle, const int64_t *until_ms) {
     repair_joined(shard, handle);
+    if (handle->element->sibling_count > 1) losers_joined(shard, handle);
     if (kind_of(handle->field_hash) == KIND_GROUP && handle->key) strays_note(shard, handle->key, handle->key_hash);
     if (cache_of(shard)->uses.sharing.hears && handle->key && handle->field_hash != KIND_EXPIRY && element_live(handle->element))
         uses_written(shard, handle->key, handle->key_hash);
@@ -84,6 +86,12 @@ static void arrived(struct shard *shard, const struct arrival *a) {
     for (uint32_t i = 0; is_purge && i < a->count; i++) purges_field_arrives(shard, a->field, a->values[i].value);
     if (revoked_concerns(&cache_of(shard)->revoked, a->key.name)) revoked_arrives(shard, a->key.name, a->key.hash);
     if (cache_keys_are_set(shard->config.cache_keys)) cache_keys_arrived(shard, a);
+    if (last_deletes_any(&replication_of(shard)->deletes)) losers_arrived(shard, a);
+}
+
+static void own_removed(struct shard *shard, const struct handle *handle, const struct sibling *own) {
+    overtaken_keep(shard, handle, own);
+    if (handle->field_hash != KIND_EXPIRY) last_deletes_own_replaced(shard, handle->key_hash);
 }
 
 static void learned(struct shard *shard, const struct bare_write *write) {
@@ -117,6 +125,7 @@ static void arrived_evicted(struct shard *shard, const struct bare_write *write,
     if (cache_of(shard)->watched) watched_outdates_copies(shard, hash);
     if (is_new) learned(shard, write);
     if (is_new && cache_keys_are_set(shard->config.cache_keys)) cache_keys_ghost_arrived(shard, write);
+    if (is_new && (write->kind == KIND_STRING || write->kind == KIND_FIELD)) last_deletes_judge(shard, hash, write->kind, write->dot, write->clock);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
 }
 
@@ -152,7 +161,7 @@ const struct hooks cache_hooks = {
     .expiry_lost = filling_expiry_lost,
     .removed = removed,
     .joined = joined,
-    .own_removed = overtaken_keep,
+    .own_removed = own_removed,
     .buries = overtaken_keep_freed,
     .copy_comes = copy_comes,
     .arrived = arrived,

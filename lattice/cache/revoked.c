@@ -2,6 +2,7 @@
 
 #include <endian.h>
 
+#include "lattice/cache/losers.h"
 #include "lattice/cache/writes.h"
 
 #define ROUNDS 3u /* see revoked_stable */
@@ -274,8 +275,9 @@ void shard_remove_void(struct shard *shard, int64_t now_ms, bool sure) {
     mem_free(r->arrived);
     r->arrived = NULL;
     r->arrived_count = r->arrived_cap = 0;
-    repair_lifetimes(shard, now_ms);
     cache_keys_delete_stale(shard, now_ms);
+    losers_remove(shard, now_ms); /* before a weak expiry is written for them */
+    repair_lifetimes(shard, now_ms);
 }
 
 /* ---------------------------------------------------------------- for clients */

@@ -50,11 +50,13 @@ bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, i
     if (plain.string.element.increment_count || !choose_for(shard, ref, plain.key, now_ms)) return false;
     bool clears = set_clears(plain.key);
     if (clears && has_tags(shard)) return false;
+    bool is_update = clears && cache_of(shard)->marks == MARK_TIMED && is_update_of(shard, ref.hash, &plain.string.element, false);
     if (clears) log_clear(shard, &plain, now_ms);
     choose_marks(shard, INT64_MIN, now_ms);
     if (cache_of(shard)->marks && at_ms != EXPIRY_NEVER) cache_of(shard)->marks |= MARK_TIMED;
     uint64_t n = next_dot(shard, now_ms);
     struct sibling write = own_write(shard, n, marked_clock(shard, ref.hash), value);
+    if (is_update) write.clock = conditional_clock(shard, write.clock, WRITE_IF_PRESENT);
     if (!clears) see(shard, &plain.string);
     log_key_write(shard, n, ref.hash, KIND_STRING);
     shard->own_bytes += value.len;
@@ -62,7 +64,7 @@ bool shortcut_set(struct shard *shard, struct key_ref ref, struct bytes value, i
         plain_set(shard, &plain, &write, NULL);
         return true;
     }
-    uint64_t text = htobe64((uint64_t)at_ms), clock = shard->clock | (cache_of(shard)->marks ? MARK_OWN : 0);
+    uint64_t text = htobe64((uint64_t)at_ms), clock = clock_of(write.clock) | (cache_of(shard)->marks ? MARK_OWN : 0);
     n = next_dot(shard, now_ms);
     struct sibling end = own_write(shard, n, clock, bytes_of(&text, EXPIRY_BYTES));
     log_key_write(shard, n, ref.hash, KIND_EXPIRY);

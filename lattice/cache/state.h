@@ -77,6 +77,7 @@ struct shard_cache {
     uint64_t writer;               /* position_writer_id of this node; 0: not computed yet */
     struct oversized_ghosts oversized;
     struct stale_fills stale;
+    struct buf adds; /* hashes of keys in which an NX may hide an earlier value (losers.h) */
 };
 static inline struct shard_cache *cache_of(const struct shard *shard) { return (struct shard_cache *)shard; }
 
@@ -86,7 +87,14 @@ extern const struct hooks cache_hooks;
 static inline bool repair_is_due(const struct shard *shard) {
     return cache_of(shard)->revoked.arrived_count | cache_of(shard)->doubts.count | cache_of(shard)->fields.lost.len |
            cache_of(shard)->revivals.item_count | replication_of(shard)->remainders.found.count | cache_of(shard)->removals.len |
-           cache_of(shard)->strays.len | cache_of(shard)->stale.found.len;
+           cache_of(shard)->strays.len | cache_of(shard)->stale.found.len | cache_of(shard)->adds.len |
+           replication_of(shard)->deletes.found.len;
+}
+
+/* True while a merge or a command works on the key in slices. Repairs wait until then. */
+static inline bool key_is_busy(struct shard *shard, uint64_t key_hash) {
+    const struct unmerged *unmerged = replication_of(shard)->unmerged;
+    return (unmerged && unmerged_has(unmerged, key_hash)) || shard_reserver(shard, key_hash);
 }
 
 /* The result is valid until another key is held or released. */

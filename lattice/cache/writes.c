@@ -2,7 +2,9 @@
 
 #include <math.h>
 
+#include "core/minmax.h"
 #include "lattice/cache/awaited.h"
+#include "lattice/cache/deleted.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/partial.h"
 #include "lattice/cache/shortcuts.h"
@@ -90,15 +92,40 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
     return !e->sibling_count || e->increment_count || e->siblings->len <= FIXED_TEXT_MAX;
 }
 
+static void remember_delete(struct shard *shard, uint64_t hash, enum delete_kind kind, int64_t before_ms) {
+    if (shard_level(shard) >= LEVEL_MARKED_DELETES)
+        last_deletes_add(shard, hash, dot_make(self_of(shard), shard_own(shard)), delete_word(kind, before_ms));
+}
+
+/* Older strings would have lost against this one. 0: the key has none in memory. */
+static int64_t string_written_ms(const struct shard *shard, const struct key *key, struct dot *dot) {
+    struct view view;
+    const struct sibling *value = key ? element_newest(key_string_element(key, &view), shard->config.replicas) : NULL;
+    if (value) *dot = value->dot;
+    return value ? min_i64(clock_ms(value->clock), clock_ms(shard->clock)) : 0;
+}
+
+/* Returns the time before which a string must not outlive this eviction. 0: no older string can be on its way. */
+static int64_t evicted_before_ms(struct shard *shard, const struct key *key, uint64_t hash, int64_t now_ms) {
+    const struct vclock *stable = &replication_of(shard)->deletes.stable;
+    struct dot dot;
+    int64_t written_ms = string_written_ms(shard, key, &dot);
+    if (written_ms) return dot_counter(dot) > vclock_get(stable, dot_replica(dot)) ? written_ms : 0;
+    bool is_ghost = !(key && key_live(key)) && lacked_all(shard, hash, is_string, NULL);
+    return is_ghost && key_dots_exceed(shard, hash, stable) ? now_ms - DELETE_MARGIN_MS : 0;
+}
+
 static void evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause if_untimed,
                   int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
     if (shard_level(shard) >= LEVEL_SAFE_EVICTION &&
         (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers choose their keyspace event by the cause */
         cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? if_untimed : CAUSE_EVICTED_TIMED;
+    int64_t before_ms = cache_of(shard)->held.has_members && reason != REMOVAL_LOST ? evicted_before_ms(shard, key, hash, now_ms) : 0;
     watched_evicts(shard, hash);
     revival_key_deleted(shard, hash, now_ms);
     remove_all(shard, key, hash, reason, cause, false, now_ms);
+    if (before_ms > 0) remember_delete(shard, hash, DELETE_EVICTION, before_ms);
 }
 
 void key_evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, int64_t now_ms) {
@@ -154,7 +181,9 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     if (cache_of(shard)->watched && shard_is_evicted(shard, ref, now_ms, &at_ms))
         watched_ends(shard, ref); /* so the key is not reported as new */
     revival_key_begins(shard, ref, key, type, now_ms);
-    key_end(shard, key, ref.hash, expiry_due(shard, key, ref.hash, NULL) <= now_ms ? REMOVAL_EXPIRED : REMOVAL_NONE, now_ms);
+    bool has_expired = expiry_due(shard, key, ref.hash, NULL) <= now_ms;
+    key_end(shard, key, ref.hash, has_expired ? REMOVAL_EXPIRED : REMOVAL_NONE, now_ms);
+    if (has_expired && cache_of(shard)->held.has_members && (type == KEY_NONE || type == KEY_HASH)) remember_delete(shard, ref.hash, DELETE_EXPIRY, now_ms);
     return shard_key_by_ref(shard, ref);
 }
 
@@ -209,6 +238,9 @@ static void write_dotted(struct shard *shard, struct key_ref ref, struct key *ke
     struct seen before = {0};
     if (cache_of(shard)->watched) before = begin_watched(shard, &handle);
     if (element_live(handle.element)) {
+        bool is_field = kind_of(field_hash) == KIND_FIELD;
+        if (marks_of(clock) == MARK_TIMED && (is_field || field_hash == KIND_STRING) && is_update_of(shard, ref.hash, handle.element, is_field))
+            clock = conditional_clock(shard, clock, WRITE_IF_PRESENT);
         begin_clearing(shard, &handle);
         handle_change_again(shard, &handle);
     } else {
@@ -307,18 +339,33 @@ void write_increase(struct shard *shard, struct key_ref ref, struct key *key, en
     handle_settle(shard, &handle, was_live);
 }
 
+/* An orphan waits for its expiry, and no client has seen it here. */
+static bool hides_additions(const struct shard *shard, const struct key *key) {
+    struct view view;
+    if (!key || key_verdict(key) != VERDICT_ORPHAN) return false;
+    return key_type(shard, key) != KEY_STRING || element_has_increments(key_string_element(key, &view));
+}
+
 bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason reason, int64_t now_ms) {
     shard_assert_held(shard);
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t expiry;
     bool evicted = key_lacks_values(shard, key, ref.hash);
+    bool is_marked = shard_level(shard) >= LEVEL_MARKED_DELETES;
+    bool is_remembered = reason == REMOVAL_DELETED && is_marked && cache_of(shard)->held.has_members;
     revival_key_deleted(shard, ref.hash, now_ms);
-    if (!key && !evicted) return false;
-    bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key_visible(key, now_ms);
-    if (!visible && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
+    if (!key && !evicted && !is_remembered) return false;
+    bool visible = evicted ? shard_is_evicted(shard, ref, now_ms, &expiry) : key && key_visible(key, now_ms);
+    if (!visible && key && key_is_unfinished(shard, key)) return unfinished_disown(shard, ref, now_ms), false;
+    if (!visible && reason == REMOVAL_DELETED && hides_additions(shard, key)) return false;
     if (visible && evicted && cache_of(shard)->watched) watched_ends(shard, ref);
-    bool is_del = visible && removal_table[reason].class != RING_RARE && shard_level(shard) >= LEVEL_MARKED_DELETES; /* by a client */
-    if (visible || evicted || key_has_leftovers(key))
+    bool is_del = visible && removal_table[reason].class != RING_RARE && is_marked; /* by a client */
+    enum delete_kind kind = visible || evicted || (key && key_live(key)) ? DELETE_OF_VALUE : DELETE_OF_ABSENT;
+    int64_t written_ms = is_remembered ? string_written_ms(shard, key, &(struct dot){0}) : 0;
+    if (visible || evicted || (key && key_has_leftovers(key)))
         remove_all(shard, key, ref.hash, visible ? reason : REMOVAL_EXPIRED, CAUSE_NONE, is_del, now_ms);
+    else if (is_remembered)
+        log_key_write(shard, next_dot(shard, now_ms), ref.hash, KIND_KEY); /* it removes nothing, but carries the time */
+    if (is_remembered) remember_delete(shard, ref.hash, kind, max_i64(max_i64(now_ms - DELETE_MARGIN_MS, written_ms), 1));
     return visible;
 }

@@ -24,6 +24,21 @@ static inline uint64_t marked_clock(struct shard *shard, uint64_t key_hash) {
     return shard->clock | cache_of(shard)->marks;
 }
 
+/* True if a write that replaces `old`, in a key with a TTL, counts as an update, which a concurrent DEL makes void (last_deletes.h).
+ * The last of concurrent values may have recreated the key after that DEL. A field that was added is an addition to the hash until all
+ * members have it, and so are its updates. */
+static inline bool is_update_of(const struct shard *shard, uint64_t key_hash, const struct element *old, bool is_field) {
+    const struct shard_replication *r = replication_of(shard);
+    if (!cache_of(shard)->held.has_members || !old->sibling_count || !r->clock_held || is_copy_clock(shard->clock)) return false;
+    const struct sibling *last = old->sibling_count == 1 ? old->siblings : element_newest(old, shard->config.replicas);
+    if (!is_update_clock(last->clock)) {
+        uint32_t writer = dot_replica(last->dot);
+        if (old->sibling_count > 1 || (writer == self_of(shard) && dot_counter(last->dot) > feed_sent(shard))) return false;
+        if (is_field && marks_of(last->clock) == MARK_TIMED && dot_counter(last->dot) > vclock_get(&r->deletes.stable, writer)) return false;
+    }
+    return !last_deletes_any(&r->deletes) || !last_deletes_pause_marks(shard, key_hash);
+}
+
 static inline void note_dropped(const struct shard *shard) {
     struct mem_total *total = shard->config.total;
     if (total && !atomic_load_explicit(&total->has_dropped, memory_order_relaxed)) atomic_store(&total->has_dropped, true);

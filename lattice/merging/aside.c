@@ -104,6 +104,18 @@ static void show_own(struct shard *shown, struct shard *shard, const struct pars
     buf_fini(&message);
 }
 
+/* Leaves out the values that this node will remove when they arrive. */
+static void hide_void(struct shard *shown, const struct shard *shard, const struct parsed *answered, const struct vclock *seen) {
+    for (const struct unit *u = answered->units; u && u < answered->units + answered->unit_count; u++) {
+        enum kind kind = kind_of(u->field_hash);
+        for (uint32_t i = 0; (kind == KIND_STRING || kind == KIND_FIELD) && !u->increments_count && i < u->dots_count; i++) {
+            const struct payload *value = &answered->payloads[u->dots_at + i];
+            if (!hll_is(value->value) && last_deletes_would_void(shard, u->key_hash, kind, value, seen))
+                context_add_all(&shown->context, &value->dot, 1);
+        }
+    }
+}
+
 /* Without a reader, the shard stays empty. */
 struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool *is_ahead) {
     shard_assert_held(shard);
@@ -124,6 +136,7 @@ struct shard *shard_shown(struct shard *shard, struct wire_reader *reader, bool 
             show_own(shown, shard, &answered, &seen, reader->replicas);
         context_fini(&shown->context);
         context_copy(&shown->context, &shard->context); /* a dot in the context without a value here was removed */
+        hide_void(shown, shard, &answered, &seen);
         add_parsed(shown, &answered);
         repair_merge_ends(shown);
     }

@@ -166,7 +166,7 @@ static void end(struct merge *m) {
     if (m->asked.has_cells) remainders_cells_end(m->shard);
     tables_trim(m->shard);
     set_under_way(m, false);
-    drops_end(m->shard, m->now_ms);
+    answer_ends(m->shard, m->now_ms);
 }
 
 static void slice(struct merge *m) {

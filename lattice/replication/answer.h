@@ -38,6 +38,7 @@ bool parse_answer(const struct shard *shard, struct wire_reader *r, struct answe
 void answer_fini(struct answer *a);
 /* Begins the merge, or fails as shard_read_answer does. `gathered` must have the units of the last piece, too. */
 enum status answer_admit(struct shard *shard, const struct wire_reader *reader, struct answer *a, int64_t now_ms) MUST_CHECK;
+void answer_ends(struct shard *shard, int64_t now_ms); /* after the last key of an admitted answer */
 void answer_merge_all(struct shard *shard, struct answer *a, int64_t now_ms);
 
 /* Replaces answer_merge_all, for one key at a time. The shard must have its context from before the merge. */

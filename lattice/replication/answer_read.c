@@ -482,6 +482,17 @@ enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, c
     return shard_read_last_piece(shard, reader, asked, NULL, now_ms);
 }
 
+/* Takes the remembered deletes out of the records. */
+static void learn_deletes(struct shard *shard, struct answer *a) {
+    size_t kept = 0;
+    for (const struct record *r = a->records; r && r < a->records + a->record_count; r++) {
+        if (kind_of(r->field_hash) != KIND_LAST_DELETE) a->records[kept++] = *r;
+        else if (dot_counter(r->dot) > vclock_get(&shard->context.applied, dot_replica(r->dot)))
+            last_deletes_learn(shard, r->key_hash, r->dot, r->field_hash / (KIND_MASK + 1), true);
+    }
+    a->record_count = kept;
+}
+
 enum status answer_admit(struct shard *shard, const struct wire_reader *reader, struct answer *a, int64_t now_ms) {
     assert(!replication_of(shard)->unmerged);
     if (context_claims_our_future(shard, &a->context)) return STATUS_ERR_MALFORMED;
@@ -494,7 +505,14 @@ enum status answer_admit(struct shard *shard, const struct wire_reader *reader, 
     drops_begin(shard, a->asked->context.applied.count);
     shard_observe(shard, a->clock, now_ms);
     lean_guess_prefixes(shard, &a->parsed);
+    replication_of(shard)->deletes.source = (struct merge_source){reader->source != WIRE_STORED, &a->context.applied, a->clock};
+    learn_deletes(shard, a);
     return STATUS_OK;
+}
+
+void answer_ends(struct shard *shard, int64_t now_ms) {
+    replication_of(shard)->deletes.source = (struct merge_source){0};
+    drops_end(shard, now_ms);
 }
 
 void answer_keys_end(struct shard *shard, const struct answer *a) {
@@ -515,7 +533,7 @@ void answer_merge_all(struct shard *shard, struct answer *a, int64_t now_ms) {
     log_answer(shard, a);
     shard_join_context(shard, &a->context);
     resets_join(shard, &a->parsed.resets);
-    drops_end(shard, now_ms);
+    answer_ends(shard, now_ms);
 }
 
 static enum status merge(struct shard *shard, struct wire_reader *reader, struct answer a, int64_t now_ms) {

@@ -485,6 +485,7 @@ static void write_head(const struct shard *shard, struct wire_writer *w, const s
     if (r->marks) count = 0;
     if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_DELTA_BASES) list_bases(shard, &r->first, records, count, &bases);
     remainders_list(shard, &bases);
+    last_deletes_list(shard, r->asker, &bases);
     wire_u64(w, count + bases.len / sizeof *records);
     write_records(w, records, count);
     write_records(w, (const void *)bases.data, bases.len / sizeof *records);

@@ -140,6 +140,7 @@ void conflict_delete_met(struct shard *shard, uint64_t key_hash) {
     struct conflicts *c = shard->config.conflicts;
     struct key *key = c ? shard_key_by_hash(shard, key_hash) : NULL;
     bool is_undone = false;
+    if (last_deletes_found(shard, key_hash)) return;
     if (!key || !key_live(key) || key_live_elements(key) > UNDONE_ELEMENTS_MAX || database_is_hidden(database_of(key_name(key)))) return;
     key_each_live(shard, key, find_own_value, &is_undone);
     if (!is_undone) return;

@@ -98,6 +98,7 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     if (found && !adds && !live && !removed && has_newer_own(handle.element, d->self, d->n)) return;
     bool resets = found && !adds && handle.element->increment_count > 0;
     bool until = (live || adds) && tells_expiry(d, record, key, live ? live->clock : mine->clock);
+    uint64_t deleted = kind == KIND_KEY && last_deletes_any(&replication_of(shard)->deletes) ? last_deletes_word(shard, record->key_hash, record->dot) : 0;
     bool patch = live && record->patch && patch_trail_follow(&d->trail, d->n, d->lo, d->series);
     bool is_part = adds ? mine->gen > d->lo : live && kind_has_field(kind) && !kind_is_remark(kind) && marks_of(live->clock) != MARK_FIRST;
     struct dot base = is_part ? base_for(shard, d, record, key) : (struct dot){0};
@@ -109,7 +110,7 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     wire_u64(d->wire, d->n - d->lo);
     wire_u64(d->wire, kind);
     wire_u64(d->wire, (named ? FLAG_NAMED : 0u) | (live ? FLAG_LIVE : 0u) | (removed ? FLAG_REMOVED : 0u) |
-                          (adds || resets ? FLAG_INCREMENTS : 0u) | (until ? FLAG_UNTIL : 0u) | (patch ? FLAG_PATCH : 0u) |
+                          (adds || resets ? FLAG_INCREMENTS : 0u) | (until || deleted ? FLAG_UNTIL : 0u) | (patch ? FLAG_PATCH : 0u) |
                           (hashed ? FLAG_HASHED : 0u) | (base.v ? FLAG_BASE : 0u) | (record->cause ? FLAG_CAUSE : 0u) |
                           (record->is_del ? FLAG_DEL : 0u));
     if (kept) {
@@ -132,7 +133,7 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
         wire_increment(d->wire, mine);
     }
     if (resets) wire_floors(d->wire, handle.element, d->self);
-    if (until) wire_u64(d->wire, (uint64_t)key_expiry(key));
+    if (until || deleted) wire_u64(d->wire, deleted ? deleted : (uint64_t)key_expiry(key));
     if (base.v) wire_dot(d->wire, base);
     if (record->cause) wire_u64(d->wire, record->cause);
     if (kind == KIND_KEY && key && key_may_count(key)) *MORE(d, removed_key) = record->key_hash;
@@ -319,13 +320,16 @@ static void apply_flush(struct shard *shard, struct unit *u) {
 }
 
 /* The floors of increments come at the end of the delta. */
-static void remove_key(struct shard *shard, struct parsed *p, struct unit *u, struct removal *removal) {
+static void remove_key(struct shard *shard, struct parsed *p, uint32_t origin, struct unit *u, struct removal *removal) {
     const struct key *key = u->cause ? shard_key_by_hash(shard, u->key_hash) : NULL;
     bool counts = key && key_may_count(key) && key_has_increments(key);
     uint64_t before = elements_and_ghosts(shard);
     p->deleted_hash = u->key_hash;
     if (u->cause) shard->hooks->eviction_comes(shard, u->key_hash);
-    if (remove_from_key(shard, u->key_hash, KIND_KEY, u->field, removal) && u->flags & FLAG_DEL) p->has_survivors = u->is_survived = true;
+    bool survives = remove_from_key(shard, u->key_hash, KIND_KEY, u->field, removal);
+    if (u->flags & FLAG_UNTIL && u->n > vclock_get(&shard->context.applied, origin))
+        last_deletes_learn(shard, u->key_hash, dot_make(origin, u->n), (uint64_t)u->until_ms, survives);
+    if (survives && u->flags & FLAG_DEL && !last_deletes_found(shard, u->key_hash)) p->has_survivors = u->is_survived = true;
     if (u->flags & FLAG_DEL) removal_is_delete(shard, u->key_hash);
     remainders_key_removed(shard, u->key_hash, u->cause && (counts || elements_and_ghosts(shard) < before));
 }
@@ -353,7 +357,7 @@ static size_t apply_delta_unit(struct shard *shard, struct delta *d, struct unit
     if (unit_replace(shard, &d->parsed, u, &removal)) return 1;
     if (u->flags & FLAG_EVICTED) lean_add_ghost(shard, &d->parsed, u); /* first, so that the key never looks deleted */
     uint64_t elements = shard->elements;
-    if (u->field_hash == KIND_KEY) remove_key(shard, &d->parsed, u, &removal);
+    if (u->field_hash == KIND_KEY) remove_key(shard, &d->parsed, d->origin, u, &removal);
     else if (!unit_only_adds(u)) remove_from_unit(shard, u, &removal);
     if (shard->elements < elements) d->parsed.replaced_hash = u->key_hash;
     if (u->flags & FLAG_PATCH) patch_apply(&d->parsed, u);
@@ -440,12 +444,14 @@ static enum status apply_delta(struct shard *shard, const struct wire_reader *re
     if (applied > d->lo) refill(shard, &d->parsed);
     shard_observe(shard, d->clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */
     lean_tell_prefixes(shard, &d->parsed);
+    replication_of(shard)->deletes.source = (struct merge_source){.is_peer = reader->source != WIRE_STORED, .clock = d->clock};
     for (size_t i = 0, next = 0; i < d->parsed.unit_count; i++) {
         if (i % LOOK_AHEAD == 0 && (i || !d->is_prefetched)) units_expect(shard, &d->parsed, i);
         if (d->parsed.units[i].field_hash != KIND_STRING && d->parsed.units[i].n > applied) unit_comes(shard, &d->parsed, &d->parsed.units[i]);
         if (i == next) next += apply_delta_unit(shard, d, &d->parsed.units[i]);
         if (d->parsed.units[i].n > applied) log_unit(shard, d, &d->parsed.units[i]);
     }
+    replication_of(shard)->deletes.source = (struct merge_source){0};
     remove_with_notes(shard);
     removal_merge_ends(shard, d->origin, d->clock, reader->source == WIRE_STORED);
     shard->hooks->merge_ends(shard);

@@ -10,6 +10,9 @@
  * given to shard_write_at, until shard_unlock. */
 uint64_t shard_tick(struct shard *shard, int64_t now_ms);
 void shard_write_at(struct shard *shard, uint64_t clock);
+/* Call these around writes whose condition has held, so that a merge can keep its sense. Pass the result of the first to the second. */
+uint64_t shard_begin_condition(struct shard *shard, enum write_condition condition);
+void shard_end_condition(struct shard *shard, uint64_t plain);
 
 /* Marks the writes since shard_mark_own as removals of expired data. If they are lost, other nodes repeat them. */
 void shard_note_expiring(struct shard *shard);

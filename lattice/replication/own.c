@@ -11,8 +11,19 @@
 
 uint64_t shard_tick(struct shard *shard, int64_t now_ms) {
     shard_assert_held(shard);
-    if (is_add_clock(hlc_tick(&shard->clock, now_ms))) shard->clock++;
+    end_conditions(shard);
+    if (clock_is_conditional(hlc_tick(&shard->clock, now_ms))) shard->clock = clock_aligned(shard->clock);
     return shard->clock;
+}
+
+uint64_t shard_begin_condition(struct shard *shard, enum write_condition condition) {
+    uint64_t plain = shard->clock;
+    if (replication_of(shard)->clock_held) shard->clock = conditional_clock(shard, plain, condition);
+    return plain;
+}
+
+void shard_end_condition(struct shard *shard, uint64_t plain) {
+    if (replication_of(shard)->clock_held && clock_is_conditional(shard->clock)) shard->clock = plain;
 }
 
 void shard_write_at(struct shard *shard, uint64_t clock) {
@@ -34,7 +45,7 @@ uint64_t next_dot(struct shard *shard, int64_t now_ms) {
     bool is_first = c->applied.count && c->applied.at->replica == self_of(shard);
     uint64_t n = is_first && !c->extra_count ? ++c->applied.at->counter : apply_next(c, self_of(shard));
     assert(n < DOT_COUNTER_MAX);
-    if (!replication_of(shard)->clock_held) hlc_tick(&shard->clock, now_ms);
+    if (!replication_of(shard)->clock_held) shard_tick(shard, now_ms);
     if (replication_of(shard)->removed) replication_of(shard)->removed->count = 0;
     return n;
 }

@@ -5,6 +5,7 @@
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/feed.h"
 #include "lattice/replication/floors.h"
+#include "lattice/replication/last_deletes.h"
 #include "lattice/replication/overtaken.h"
 #include "lattice/replication/records.h"
 #include "lattice/replication/remainders.h"
@@ -89,6 +90,7 @@ struct shard_replication {
     struct buf reserved;       /* reserved.h */
     struct records log;        /* shard_reset clears this and all that follows */
     bool clock_held;           /* all writes get the shard's clock until the lock is released: see shard_write_at */
+    bool has_condition;        /* a write of the command has a clock at the end of the current block (marks.h) */
     uint32_t removed_cap;
     struct dots *removed;      /* used by the current write */
     struct buf planned_resets; /* resets of the thread that has the lock */
@@ -110,6 +112,7 @@ struct shard_replication {
     uint64_t late_floor_bytes;
     struct refills refills;
     struct remainders remainders;
+    struct last_deletes deletes;
     int64_t merged_ms;   /* when the last merge began */
     uint64_t last_patch; /* counter of the last own write that was logged as a patch */
 };
@@ -122,6 +125,16 @@ static inline bool image_is_under_way(const struct shard *shard) {
 /* ------------------------------------------------ own.c: writes of this node */
 
 uint64_t next_dot(struct shard *shard, int64_t now_ms); /* begins a write */
+/* Returns the clock for a conditional write. The command's clock must be held, and stays as it is until the command ends. */
+static inline uint64_t conditional_clock(struct shard *shard, uint64_t clock, enum write_condition condition) {
+    replication_of(shard)->has_condition = true;
+    return clock_with(clock, condition);
+}
+static inline void end_conditions(struct shard *shard) {
+    if (__builtin_expect(!replication_of(shard)->has_condition, 1)) return;
+    replication_of(shard)->has_condition = false;
+    shard->clock |= CLOCK_BLOCK_MASK;
+}
 /* Notes the dot for the log record, and returns true. `arg` points to a pointer to the shard. */
 bool see_and_remove(struct dot dot, const void *arg);
 bool dot_is_own(struct dot dot, const void *shard);

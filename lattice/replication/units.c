@@ -284,6 +284,7 @@ size_t units_join_timed(struct shard *shard, const struct parsed *p, const struc
     if (!w.expiry || !bytes_equal(last->key, u->key) || database_is_hidden(database_of(u->key))) return 0;
     if (replication_of(shard)->remainders.found.count || !shard->hooks->merges_timed(shard, &w)) return 0;
     if (shard->elements > elements) note_new_key(shard, p, u);
+    if (w.value && last_deletes_any(&replication_of(shard)->deletes)) last_deletes_judge(shard, u->key_hash, KIND_STRING, w.value->dot, w.value->clock);
     unit_arrived(shard, p, last);
     return (size_t)(last - u) + 1;
 }

@@ -16,7 +16,8 @@ enum unit_flag {
     FLAG_GOES_ON = 16, /* more siblings of an element that began in the last piece */
     FLAG_DEL = 16,     /* with KIND_KEY, in a delta: a command has deleted the key, which was visible; from format level 3 on */
     FLAG_EVICTED = 32, /* a ghost: its sender has the dot, and not the value */
-    FLAG_UNTIL = 64,   /* a timed write. A delta then tells when its key expires on the sender, in case a DEL has removed that here */
+    FLAG_UNTIL = 64,   /* a timed write. A delta then tells when its key expires on the sender, in case a DEL has removed that here.
+                        * With KIND_KEY, the word of last_deletes.h follows instead */
     FLAG_DATABASE = 128, /* a ghost outside database 0, whose number follows; from format level 2 on */
     FLAG_PATCH = 256,    /* with FLAG_LIVE: the changed bytes stand for the value (patches.h); from format level 2 on */
     FLAG_KEYED = 512,    /* with FLAG_EVICTED: it has the key's name and the field's hash (lean.h); from format level 3 on */

@@ -138,6 +138,13 @@ static struct entry end_of_value(const struct elements *e, const struct sibling 
     return end;
 }
 
+int64_t field_end_of_value(const struct shard *shard, const struct key *key, struct bytes name, const struct sibling *value) {
+    struct elements e;
+    find_elements(shard, key, name, &e);
+    int64_t end_ms = end_of_value(&e, value).at_ms;
+    return end_ms == NO_END ? EXPIRY_NEVER : end_ms;
+}
+
 /* Only the first entry of each write counts, since the others belong to losing values. */
 static struct entry latest_in(const struct element *ttl) {
     struct entry latest = {.at_ms = NO_END}, one;

@@ -41,6 +41,8 @@ struct field_life {
 struct field_life field_life(const struct shard *shard, const struct key *key, struct bytes name);
 int64_t field_end(const struct shard *shard, const struct key *key, const struct field *field); /* computes only end_ms, which is quicker */
 uint32_t field_tie(const struct shard *shard, const struct key *key, struct bytes name);        /* the tie of the winning value; 0: none */
+/* When one of the concurrent values of a field would expire if it won. */
+int64_t field_end_of_value(const struct shard *shard, const struct key *key, struct bytes name, const struct sibling *value);
 static inline bool life_is_timed(const struct field_life *life) { return life->end_ms != EXPIRY_NEVER; }
 
 void field_ttl_name(struct buf *out, struct bytes field, enum field_ttl_sort sort);          /* replaces what `out` holds */

@@ -193,6 +193,8 @@ bool shard_sweep(struct shard *shard, size_t most);
     X(records_cut, "records cut from the log before they were stable")                                                                     \
     X(patches_read, "patches of long strings that were read")                                                                              \
     X(patches_refused, "deltas with a patch whose base was not here")                                                                      \
+    X(losers_removed, "keys from which a value was removed because it had lost against a concurrent DEL, eviction or write")               \
+    X(deletes_forgotten_early, "deletes that were forgotten for lack of room, before all members had them")                                \
     X(deltas_encoded, "deltas of own writes that were encoded")                                                                            \
     X(deltas_shared, "deltas of own writes that were encoded for another reader already")
 struct shard_paths {

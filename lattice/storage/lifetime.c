@@ -1,5 +1,6 @@
 #include "lattice/storage/lifetime.h"
 
+#include "core/minmax.h"
 #include "core/rng.h"
 #include "lattice/storage/state.h"
 
@@ -47,12 +48,18 @@ static uint64_t clock_after_writes(const struct shard *shard, const struct key *
     return ahead_ms > 0 && ahead_ms <= CLOCK_AHEAD_MS_MAX ? seen : shard->clock;
 }
 
+/* A command with a conditional write is the last one in its block of clocks. */
+static bool is_of_this_command(const struct shard *shard, const struct sibling *value) {
+    uint64_t ignored = clock_is_conditional(value->clock) ? CLOCK_BLOCK_MASK : 0;
+    return (clock_of(value->clock) | ignored) == (shard->clock | ignored) && dot_replica(value->dot) == self_of(shard);
+}
+
 uint64_t lifetime_expiry_clock(const struct shard *shard, const struct key *key) {
     struct view view;
     const struct element *string = key_string_element(key, &view);
     const struct sibling *value = set_winner(shard, key, string);
     if (!value) return clock_after_writes(shard, key, string);
-    if (clock_of(value->clock) == shard->clock && dot_replica(value->dot) == self_of(shard)) return shard->clock | MARK_OWN;
+    if (is_of_this_command(shard, value)) return clock_of(value->clock) | MARK_OWN;
     return (clock_after_writes(shard, key, string) & ~(uint64_t)UINT16_MAX) | tie_of(shard, value) | MARK_TIED;
 }
 
@@ -134,12 +141,9 @@ static const struct sibling *later(const struct sibling *a, const struct sibling
 }
 
 /* Returns the expiry that applies, or NULL if none decides. Then *spare is the latest weak one, or else the latest of all. */
-static const struct sibling *deciding(const struct shard *shard, const struct key *key, const struct element *expiry,
-                                      const struct sibling **spare) {
+static const struct sibling *deciding_for(const struct shard *shard, const struct element *string, const struct sibling *winner,
+                                          const struct element *expiry, const struct sibling **spare) {
     const struct sibling *latest[WEIGHTS] = {NULL}, *weak = NULL;
-    struct view view;
-    const struct element *string = key_string_element(key, &view);
-    const struct sibling *winner = winner_of(shard, key, string);
     for (uint32_t i = 0; i < expiry->sibling_count; i++) {
         const struct sibling *one = &expiry->siblings[i];
         enum weight weight = weigh(shard, string, one, winner);
@@ -149,6 +153,28 @@ static const struct sibling *deciding(const struct shard *shard, const struct ke
     *spare = weak ? weak : later(latest[SPARE], latest[EXTENDS]);
     const struct sibling *decides = latest[DECIDES] ? latest[DECIDES] : latest[COVERS];
     return decides ? later(decides, latest[EXTENDS]) : NULL;
+}
+
+static const struct sibling *deciding(const struct shard *shard, const struct key *key, const struct element *expiry,
+                                      const struct sibling **spare) {
+    struct view view;
+    const struct element *string = key_string_element(key, &view);
+    return deciding_for(shard, string, winner_of(shard, key, string), expiry, spare);
+}
+
+int64_t lifetime_end_of_string(const struct shard *shard, const struct key *key, const struct sibling *value) {
+    struct view views[2];
+    const struct element *string = key_string_element(key, &views[0]), *expiry = key_expiry_element(key, &views[1]);
+    const struct sibling *spare, *counts = deciding_for(shard, string, value, expiry, &spare);
+    return counts ? expiry_time(counts->data) : value->clock & MARK_TIMED ? EXPIRY_OF_ORPHAN : EXPIRY_NEVER;
+}
+
+int64_t lifetime_first_end(const struct key *key) {
+    struct view view;
+    const struct element *expiry = key_expiry_element(key, &view);
+    int64_t first = EXPIRY_NEVER;
+    for (uint32_t i = 0; i < expiry->sibling_count; i++) first = min_i64(first, expiry_time(expiry->siblings[i].data));
+    return first;
 }
 
 /* The key must be live. */

@@ -34,6 +34,9 @@ int64_t expiry_latest(const struct element *expiry); /* the latest of concurrent
 uint32_t expiry_origin(const struct key *key);       /* the replica that wrote the expiry that applies */
 uint16_t lifetime_verdict(const struct shard *shard, const struct key *key);
 int64_t lifetime_end(const struct key *key, uint16_t verdict);
+/* When one of the concurrent values of a string would expire if it won. */
+int64_t lifetime_end_of_string(const struct shard *shard, const struct key *key, const struct sibling *value);
+int64_t lifetime_first_end(const struct key *key); /* the earliest of its concurrent expiries, whichever applies */
 /* True if the key is live and its value is timed, but only weak expiries, or none, apply to that value. */
 bool lifetime_lacks_expiry(const struct shard *shard, const struct key *key);
 /* True if `expiry`, stored or not, applies to the key's current value. */

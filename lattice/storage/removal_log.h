@@ -29,6 +29,7 @@
     X(NOT_LOADED, not_loaded, RING_RARE, "the stored data exceeded maxmemory at the start, so the key was dropped")                        \
     X(STALE_FILL, stale_fill, RING_RARE, "cache-keys dropped the key, since its write came late or conflicted with a SET NX")              \
     X(REVOKED_WRITE, revoked_write, RING_RARE, "the key was revoked, so a concurrent or later write was removed")                          \
+    X(LATE_WRITE, late_write, RING_RARE, "a delete or eviction of the key won against a concurrent write")                                 \
     X(UNFINISHED, unfinished, RING_RARE, "a large copy to the key was interrupted")                                                        \
     X(MOVED, moved, RING_RARE, "the key moved to another group, or to or from the voters")                                                 \
     X(REPEATED, repeated, RING_RARE, "the node repeated an earlier delete, after a resync or a migration, or for a leaf")                  \

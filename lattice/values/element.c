@@ -197,16 +197,15 @@ const struct sibling *element_find(const struct element *e, struct dot dot) {
     return NULL;
 }
 
+bool sibling_is_newer(const struct sibling *a, const struct sibling *b, const struct replicas *replicas) {
+    if (clock_of(a->clock) != clock_of(b->clock)) return clock_of(a->clock) > clock_of(b->clock);
+    return replica_id_compare(replicas_id(replicas, dot_replica(a->dot)), replicas_id(replicas, dot_replica(b->dot))) > 0;
+}
+
 const struct sibling *element_newest(const struct element *e, const struct replicas *replicas) {
     const struct sibling *best = NULL;
-    for (uint32_t i = 0; i < e->sibling_count; i++) {
-        const struct sibling *s = &e->siblings[i];
-        if (!best || clock_of(s->clock) > clock_of(best->clock) ||
-            (clock_of(s->clock) == clock_of(best->clock) &&
-             replica_id_compare(replicas_id(replicas, dot_replica(s->dot)),
-                                replicas_id(replicas, dot_replica(best->dot))) > 0))
-            best = s;
-    }
+    for (uint32_t i = 0; i < e->sibling_count; i++)
+        if (!best || sibling_is_newer(&e->siblings[i], best, replicas)) best = &e->siblings[i];
     return best;
 }
 

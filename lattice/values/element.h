@@ -73,6 +73,7 @@ bool element_live(const struct element *e);
 bool element_has_increments(const struct element *e); /* true if any is live */
 /* The sum of the live increments. If it is too large, it is the greatest number, whatever the order of the entries. */
 __int128 element_sum(const struct element *e);
+bool sibling_is_newer(const struct sibling *a, const struct sibling *b, const struct replicas *replicas);
 /* The sibling that reads show; NULL if there is none. */
 const struct sibling *element_newest(const struct element *e, const struct replicas *replicas);
 const struct sibling *element_find(const struct element *e, struct dot dot);

@@ -33,14 +33,26 @@ static inline uint64_t marks_of(uint64_t marked) { return marked & MARKS_MASK; }
 static inline uint64_t clock_of(uint64_t marked) { return marked & ~(MARKS_MASK | MARK_PATCHABLE); }
 static inline int64_t clock_ms(uint64_t marked) { return (int64_t)(clock_of(marked) >> 16); }
 
-/* Two kinds of writes are known by the low bits of their clock's counter, which earlier releases keep as any others: the copy of a
- * migrating key (transfer/late_changes.h), and the SET NX of a cache key (cache/cache_keys.h). */
+/* The copy of a migrating key is known by the low bits of its clock's counter (transfer/late_changes.h). */
 #define CLOCK_OF_COPY UINT64_C(0xe07)
 #define CLOCK_OF_COPY_MASK UINT64_C(0xfff)
-#define CLOCK_OF_ADD UINT64_C(0x1d)
-#define CLOCK_OF_ADD_MASK UINT64_C(0x1f)
 static inline bool is_copy_clock(uint64_t clock) { return (clock & CLOCK_OF_COPY_MASK) == CLOCK_OF_COPY; }
-static inline bool is_add_clock(uint64_t clock) { return (clock & CLOCK_OF_ADD_MASK) == CLOCK_OF_ADD; }
+
+/* So is a write that depends on the value that it has found. The counter runs in blocks of 32, and other writes skip the end of each. */
+enum write_condition {
+    WRITE_IF_LESS = 0x1b,    /* ZADD LT */
+    WRITE_IF_GREATER = 0x1c, /* ZADD GT */
+    WRITE_IF_PRESENT = 0x1c, /* an **update**: a string or field has replaced a value of a key with a TTL (replication/last_deletes.h) */
+    WRITE_IF_ABSENT = 0x1d,  /* NX */
+};
+#define CLOCK_BLOCK_MASK UINT64_C(0x1f)
+static inline uint64_t clock_with(uint64_t clock, enum write_condition condition) { return (clock & ~CLOCK_BLOCK_MASK) | condition; }
+static inline bool clock_has(uint64_t clock, enum write_condition condition) { return (clock & CLOCK_BLOCK_MASK) == condition; }
+static inline bool clock_is_conditional(uint64_t clock) { return (clock & CLOCK_BLOCK_MASK) >= WRITE_IF_LESS; }
+static inline bool is_add_clock(uint64_t clock) { return clock_has(clock, WRITE_IF_ABSENT); }
+static inline bool is_update_clock(uint64_t clock) { return clock_has(clock, WRITE_IF_PRESENT); }
+/* The first clock of a block, from `clock` on. A transaction begins there, so that conditions do not change its order among others. */
+static inline uint64_t clock_aligned(uint64_t clock) { return (clock + CLOCK_BLOCK_MASK) & ~CLOCK_BLOCK_MASK; }
 
 /* A clock in two parts, for storing it. The rest has the low 16 bits and the two marks, and is small for most writes. */
 static inline int64_t clock_high(uint64_t marked) { return (int64_t)((marked & ~MARKS_MASK) >> 16); }

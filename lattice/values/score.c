@@ -43,8 +43,25 @@ static double sum_as_double(__int128 sum) {
     return strtod(text, NULL);
 }
 
+static double score_in(const struct sibling *s) { return score_unpack(bytes_of(s->data, s->len)); }
+
+/* Runs concurrent ZADDs in the order of their clocks, each with its condition, as one Redis would. */
+static double score_of_siblings(const struct element *e, const struct replicas *replicas) {
+    double score = 0;
+    for (const struct sibling *last = NULL, *next;; last = next) {
+        next = NULL;
+        for (const struct sibling *s = e->siblings; s < e->siblings + e->sibling_count; s++)
+            if ((!last || sibling_is_newer(s, last, replicas)) && (!next || sibling_is_newer(next, s, replicas))) next = s;
+        if (!next) return score;
+        double given = score_in(next);
+        bool is_refused = is_add_clock(next->clock) || (clock_has(next->clock, WRITE_IF_GREATER) && given < score) ||
+                          (clock_has(next->clock, WRITE_IF_LESS) && given > score);
+        if (!last || !is_refused) score = given;
+    }
+}
+
 double score_of(const struct element *e, const struct replicas *replicas) {
     const struct sibling *base = element_newest(e, replicas);
-    double score = base ? score_unpack(bytes_of(base->data, base->len)) : 0;
+    double score = !base ? 0 : e->sibling_count > 1 && clock_is_conditional(base->clock) ? score_of_siblings(e, replicas) : score_in(base);
     return element_has_increments(e) ? score + sum_as_double(element_sum(e)) : score;
 }

@@ -23,9 +23,9 @@ static void join_clock(struct holding *h, uint32_t shard) {
         shard_write_at(shards[shard], h->clock);
         return;
     }
-    h->clock = tick;
+    h->clock = clock_aligned(tick);
     for (size_t i = 0; i < h->count; i++)
-        if (shard_clock(shards[h->shards[i]]) <= tick) shard_write_at(shards[h->shards[i]], tick); /* see shard_begin_add */
+        if (shard_clock(shards[h->shards[i]]) <= h->clock) shard_write_at(shards[h->shards[i]], h->clock);
 }
 
 static void say_slow(const struct holding *h, uint32_t shard, bool slow) { node_set_slow(h->call->node, shard, slow); }
@@ -67,7 +67,7 @@ static bool begin_writing(struct holding *h) {
     tell_log(h, h->shards, h->count);
     for (size_t i = 0; i < h->count; i++) {
         uint64_t tick = shard_tick(h->call->node->shards[h->shards[i]], h->call->now_ms);
-        if (tick > h->clock) h->clock = tick;
+        if (tick > h->clock) h->clock = clock_aligned(tick);
     }
     for (size_t i = 0; i < h->count; i++) shard_write_at(h->call->node->shards[h->shards[i]], h->clock);
     return true;

@@ -127,12 +127,13 @@ static uint64_t lock_count_of(const struct node *node, const struct command_lock
 
 /* All writes of a command get the same clock, though every shard has its own. So if two concurrent commands write the same keys, one of
  * them wins all keys. */
-static INLINED void hold_clock(const struct call *call, const struct command_locks *locks) {
+static INLINED void hold_clock(const struct call *call, const struct command_locks *locks, bool group) {
     uint64_t clock = 0;
     for (size_t i = 0; i < locks->count; i++) {
         uint64_t tick = shard_tick(call->node->shards[locks->index[i]], call->now_ms);
         if (tick > clock) clock = tick;
     }
+    if (group) clock = clock_aligned(clock);
     for (size_t i = 0; i < locks->count; i++) shard_write_at(call->node->shards[locks->index[i]], clock);
 }
 
@@ -158,7 +159,7 @@ static INLINED bool lock(struct call *calls, size_t count, bool group, struct co
         return false;
     }
     locks->lock_count = lock_count_of(calls->node, locks);
-    if (flags & COMMAND_WRITE) hold_clock(calls, locks);
+    if (flags & COMMAND_WRITE) hold_clock(calls, locks, group);
     if (group && flags & COMMAND_SCRIPT && calls->node->keeper) keeper_script_writes(calls->node->keeper, locks->index, locks->count);
     if (flags & COMMAND_WRITE && unlikely(calls->node->logs)) session_awaits_commit(calls->session);
     return true;

@@ -252,13 +252,15 @@ static bool may_set_all(const struct request *r) {
 static void cmd_hsetex(struct call *call) {
     struct request r = {.at_ms = EXPIRY_NEVER};
     if (!read_options(call, true, &r) || !find_hash(call, &r) || !may_write(call, &r)) return;
-    bool sets = may_set_all(&r);
+    bool sets = may_set_all(&r), adds = sets && (r.condition == IF_NONE || r.key_condition == IF_NONE);
+    uint64_t plain = adds ? shard_begin_condition(r.place.shard, WRITE_IF_ABSENT) : 0;
     for (const struct bytes *pair = r.fields; sets && pair < r.fields + 2 * r.count; pair += 2) {
         if (has_passed(call, &r))
             shard_remove_field(r.place.shard, r.place.ref, KEY_HASH, pair[0], call->now_ms);
         else
             shard_set_field_until(r.place.shard, r.place.ref, pair[0], pair[1], r.at_ms, call->now_ms);
     }
+    if (adds) shard_end_condition(r.place.shard, plain);
     resp_integer(call->out, sets);
 }
 

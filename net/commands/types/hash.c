@@ -57,7 +57,11 @@ static void cmd_hsetnx(struct call *call) {
     struct place place;
     if (!hash_at(call, &place)) return;
     bool there = has_field(&place, call->argv[2]);
-    if (!there) shard_set_field(place.shard, place.ref, call->argv[2], call->argv[3], call->now_ms);
+    if (!there) {
+        uint64_t plain = shard_begin_condition(place.shard, WRITE_IF_ABSENT);
+        shard_set_field(place.shard, place.ref, call->argv[2], call->argv[3], call->now_ms);
+        shard_end_condition(place.shard, plain);
+    }
     resp_integer(call->out, !there);
 }
 

@@ -126,9 +126,9 @@ static enum item_outcome replace_item(const struct call *call, const struct plac
     struct note note;
     note_clear(&note);
     note.flags = store->flags;
-    if (store->how == MC_ADD) shard_begin_add(place->shard, place->ref.name);
+    uint64_t plain = store->how == MC_ADD ? shard_begin_condition(place->shard, WRITE_IF_ABSENT) : 0;
     write_item(call, place, store->value, &note, at_ms);
-    if (store->how == MC_ADD) shard_end_add(place->shard);
+    if (store->how == MC_ADD) shard_end_condition(place->shard, plain);
     return ITEM_STORED;
 }
 

@@ -159,9 +159,9 @@ static void store_text(struct call *call, struct place *place, struct bytes valu
 
 /* Inlined, its saved registers would cost each plain SET. */
 static OUTLINED void add_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
-    shard_begin_add(place->shard, place->ref.name);
+    uint64_t plain = shard_begin_condition(place->shard, WRITE_IF_ABSENT);
     store_text(call, place, value, o);
-    shard_end_add(place->shard);
+    shard_end_condition(place->shard, plain);
 }
 
 static void write_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {

@@ -73,10 +73,14 @@ static bool add_scored(struct call *call, struct place *place, const struct zadd
     out->added = !field;
     out->updated = field && score != old;
     uint8_t packed[SCORE_BYTES_MAX];
-    if (o->incr)
+    if (o->incr) {
         write_increment(call, place, name, text, by, score);
-    else
+    } else {
+        bool has_condition = o->nx || o->gt || o->lt;
+        uint64_t plain = has_condition ? shard_begin_condition(place->shard, o->nx ? WRITE_IF_ABSENT : o->gt ? WRITE_IF_GREATER : WRITE_IF_LESS) : 0;
         shard_write_field(place->shard, place->ref, KEY_ZSET, name, score_pack(score, packed), call->now_ms);
+        if (has_condition) shard_end_condition(place->shard, plain);
+    }
     call_place_again(call, place);
     if (o->incr) out->score = field_score(place->shard, zset_member(place, name));
     return true;

@@ -1,0 +1,241 @@
+/* Each ring is a queue with a hash index. A bucket has the number of its newest delete, and each delete the distance to the one before it in
+ * that bucket. A search ends at the first number that has left the ring, so forgetting a delete takes no work. */
+#include "lattice/replication/last_deletes.h"
+
+#include "core/minmax.h"
+#include "lattice/replication/state.h"
+
+#define RING_LEAST 8U
+#define RING_MOST (1U << 15) /* distances must fit into their bits */
+#define FOUND_LOOKS 256U
+#define SHARD_BYTES_DEFAULT (256U << 10)
+
+struct last_delete {
+    uint64_t key_hash;
+    struct dot dot;
+    uint64_t word : 47;
+    uint64_t is_reborn : 1; /* later updates are of the key's new value */
+    uint64_t back : 16;     /* 0: it is the first of its bucket */
+};
+#define WORD_MASK ((UINT64_C(1) << 47) - 1)
+#define SLOT_BYTES (sizeof(struct last_delete) + sizeof(uint32_t))
+
+static struct last_deletes *deletes_of(const struct shard *shard) { return &replication_of(shard)->deletes; }
+static enum delete_kind kind_in(uint64_t word) { return (enum delete_kind)(word & 3); }
+static int64_t before_ms_in(uint64_t word) { return (int64_t)(word >> 2); }
+
+/* ----------------------------------------------------------------------- rings */
+
+static struct last_delete *ring_at(const struct delete_ring *r, uint32_t number) { return &r->at[number & (r->cap - 1)]; }
+static uint32_t *bucket_of(const struct delete_ring *r, uint64_t key_hash) { return &r->newest[key_hash >> 32 & (r->cap - 1)]; }
+static bool ring_has(const struct delete_ring *r, uint32_t number) { return number - r->first < r->count; }
+
+static inline struct last_delete *ring_find(const struct delete_ring *r, uint64_t key_hash) {
+    for (uint32_t number = r->count ? *bucket_of(r, key_hash) : 0; ring_has(r, number);) {
+        struct last_delete *one = ring_at(r, number);
+        if (one->key_hash == key_hash) return one;
+        if (!one->back) break;
+        number -= one->back;
+    }
+    return NULL;
+}
+
+static inline void ring_push(struct delete_ring *r, uint64_t key_hash, struct dot dot, uint64_t word, bool is_reborn) {
+    uint32_t number = r->first + r->count, *newest = bucket_of(r, key_hash);
+    uint16_t back = ring_has(r, *newest) ? (uint16_t)(number - *newest) : 0;
+    *ring_at(r, number) = (struct last_delete){key_hash, dot, word & WORD_MASK, is_reborn, back};
+    *newest = number;
+    r->count++;
+}
+
+/* Keeps the newest deletes that fit. */
+static void ring_resize(struct shard *shard, struct delete_ring *r, uint32_t cap) {
+    struct delete_ring old = *r;
+    *r = (struct delete_ring){.first = 1, .cap = cap};
+    if (cap) {
+        r->at = mem_take(&shard->aside, cap * SLOT_BYTES);
+        r->newest = memset(r->at + cap, 0, cap * sizeof *r->newest);
+    }
+    for (uint32_t i = old.count > cap ? old.count - cap : 0; i < old.count; i++) {
+        const struct last_delete *one = ring_at(&old, old.first + i);
+        ring_push(r, one->key_hash, one->dot, one->word, one->is_reborn);
+    }
+    if (old.cap) mem_give(&shard->aside, old.at, old.cap * SLOT_BYTES);
+}
+
+static __attribute__((noinline)) void make_room(struct shard *shard, struct delete_ring *r) {
+    uint64_t bytes = shard->config.total ? atomic_load_explicit(&shard->config.total->deletes_bytes_max, memory_order_relaxed) : 0;
+    uint64_t most = min_u64((bytes ? bytes : SHARD_BYTES_DEFAULT) / 2 / SLOT_BYTES, RING_MOST);
+    uint32_t cap = r->cap ? r->cap * 2 : RING_LEAST;
+    while (cap > most && cap > RING_LEAST) cap /= 2;
+    if (cap != r->cap) ring_resize(shard, r, cap);
+    if (r->count < r->cap) return;
+    r->first++, r->count--;
+    shard->paths.deletes_forgotten_early++;
+}
+
+/* The new delete takes the place of the key's last one, so a DEL that is repeated keeps rule 2. */
+void last_deletes_add(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word) {
+    struct last_deletes *d = deletes_of(shard);
+    struct delete_ring *r = &d->rings[kind_in(word) >= DELETE_EVICTION];
+    if (r->count == r->cap) make_room(shard, r);
+    const struct last_delete *last = ring_find(r, key_hash);
+    if (last && kind_in(word) != DELETE_EXPIRY && kind_in(last->word) != DELETE_EXPIRY) {
+        bool keeps_kind = kind_in(last->word) == DELETE_OF_VALUE && !last->is_reborn;
+        word = delete_word(kind_in(keeps_kind ? last->word : word), before_ms_in(max_u64(last->word, word)));
+    }
+    ring_push(r, key_hash, dot, word, false);
+    d->latest_ms = max_i64(d->latest_ms, before_ms_in(word));
+}
+
+bool last_deletes_await_stability(const struct shard *shard) {
+    const struct last_deletes *d = deletes_of(shard);
+    return d->rings[0].cap || d->rings[1].cap || (!d->stable.count && shard->context.applied.count);
+}
+
+void last_deletes_stable(struct shard *shard, const struct vclock *stable) {
+    struct last_deletes *d = deletes_of(shard);
+    vclock_replace(&d->stable, stable);
+    for (struct delete_ring *r = d->rings; r < d->rings + 2; r++) {
+        uint32_t had = r->count;
+        for (; r->count; r->first++, r->count--) {
+            struct dot dot = ring_at(r, r->first)->dot;
+            if (dot_counter(dot) > vclock_get(stable, dot_replica(dot))) break;
+        }
+        if (had < r->cap / 8 || (!had && r->cap)) ring_resize(shard, r, had ? r->cap / 2 : 0);
+    }
+}
+
+void last_deletes_fini(struct shard *shard) {
+    struct last_deletes *d = deletes_of(shard);
+    for (struct delete_ring *r = d->rings; r < d->rings + 2; r++) ring_resize(shard, r, 0);
+    vclock_fini(&d->stable);
+    buf_fini(&d->found);
+}
+
+/* -------------------------------------------------------------------- for writers */
+
+uint64_t last_deletes_word(const struct shard *shard, uint64_t key_hash, struct dot dot) {
+    const struct delete_ring *rings = deletes_of(shard)->rings;
+    const struct last_delete *one = ring_find(&rings[0], key_hash);
+    if (!one || one->dot.v != dot.v) one = ring_find(&rings[1], key_hash);
+    return one && one->dot.v == dot.v && kind_in(one->word) != DELETE_EXPIRY ? one->word : 0;
+}
+
+static bool is_within(struct dot dot, const struct vclock *applied) { return dot_counter(dot) <= vclock_get(applied, dot_replica(dot)); }
+
+void last_deletes_list(const struct shard *shard, const struct vclock *asker, struct buf *records) {
+    const struct delete_ring *rings = deletes_of(shard)->rings;
+    for (const struct delete_ring *r = rings; r < rings + 2; r++)
+        for (uint32_t i = 0; i < r->count; i++) {
+            const struct last_delete *one = ring_at(r, r->first + i);
+            if (is_within(one->dot, asker) || !is_within(one->dot, &shard->context.applied)) continue;
+            if (kind_in(one->word) == DELETE_EXPIRY || ring_find(r, one->key_hash) != one) continue;
+            struct record record = {one->dot, one->key_hash, (uint64_t)one->word * (KIND_MASK + 1) + KIND_LAST_DELETE, .cause = CAUSE_NONE};
+            buf_put(records, &record, sizeof record);
+        }
+}
+
+bool last_deletes_pause_marks(const struct shard *shard, uint64_t key_hash) {
+    const struct delete_ring *rings = deletes_of(shard)->rings;
+    for (const struct delete_ring *r = rings; r < rings + 2; r++) {
+        const struct last_delete *one = ring_find(r, key_hash);
+        if (one && clock_ms(shard->clock) < before_ms_in(one->word) + MARKS_PAUSE_MS) return true;
+    }
+    return false;
+}
+
+/* --------------------------------------------------------------------- the rules */
+
+static bool is_older(const struct last_delete *one, enum kind kind, uint64_t clock) {
+    return kind == KIND_STRING && kind_in(one->word) != DELETE_EXPIRY && clock_ms(clock) < before_ms_in(one->word);
+}
+
+/* A program may delete a key through one node and at once store it through another. Between regions it cannot be that quick. */
+static bool is_racing_update(const struct shard *shard, const struct last_delete *one, struct dot dot, uint64_t clock) {
+    if (kind_in(one->word) != DELETE_OF_VALUE || !is_update_clock(clock) || dot_replica(dot) == dot_replica(one->dot)) return false;
+    const struct replicas *replicas = shard->config.replicas;
+    int64_t after_ms = clock_ms(clock) - before_ms_in(one->word);
+    bool is_far = replica_is_far(replicas, dot_replica(dot)) != replica_is_far(replicas, dot_replica(one->dot));
+    return is_far || after_ms < 0 || after_ms > 2 * (int64_t)DELETE_MARGIN_MS;
+}
+
+/* A sender whose clock is far behind the delete's has refused to adopt that clock, so its later writes would look older. */
+static bool clocks_agree(const struct merge_source *source, const struct last_delete *one) {
+    return !source->clock || clock_ms(source->clock) + MARKS_PAUSE_MS > before_ms_in(one->word);
+}
+
+static bool arrives_void(const struct shard *shard, const struct merge_source *source, uint64_t key_hash, enum kind kind, struct dot dot,
+                         uint64_t clock) {
+    const struct delete_ring *rings = deletes_of(shard)->rings;
+    const struct last_delete *del = ring_find(&rings[0], key_hash), *evicted = ring_find(&rings[1], key_hash);
+    if (evicted && is_older(evicted, kind, clock) && clocks_agree(source, evicted)) return true;
+    if (!del || is_older(del, kind, clock)) return del && clocks_agree(source, del);
+    if (!source->is_peer || del->is_reborn || !is_racing_update(shard, del, dot, clock)) return false;
+    return source->applied ? !is_within(del->dot, source->applied) : clock_ms(clock) < before_ms_in(del->word) + MARKS_PAUSE_MS;
+}
+
+bool last_deletes_would_void(const struct shard *shard, uint64_t key_hash, enum kind kind, const struct payload *value,
+                             const struct vclock *applied) {
+    return arrives_void(shard, &(struct merge_source){.is_peer = true, .applied = applied}, key_hash, kind, value->dot, value->clock);
+}
+
+static struct void_range *last_found(const struct shard *shard, uint64_t key_hash) {
+    const struct buf *found = &deletes_of(shard)->found;
+    struct void_range *last = found->len ? (struct void_range *)(void *)(found->data + found->len) - 1 : NULL;
+    return last && last->key_hash == key_hash ? last : NULL;
+}
+
+bool last_deletes_found(const struct shard *shard, uint64_t key_hash) {
+    const struct buf *found = &deletes_of(shard)->found;
+    for (size_t at = found->len, looks = 0; at && looks < FOUND_LOOKS; at -= sizeof(struct void_range), looks++)
+        if (((const struct void_range *)(const void *)(found->data + at))[-1].key_hash == key_hash) return true;
+    return false;
+}
+
+static void note_void(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t clock) {
+    struct void_range *last = last_found(shard, key_hash), one = {key_hash, clock_of(clock), dot};
+    if (!last || dot_replica(last->dot) != dot_replica(dot)) buf_put(&deletes_of(shard)->found, &one, sizeof one);
+    else if (one.clock >= last->clock) *last = one;
+    shard->may_repair = true;
+}
+
+static void note_reborn(struct shard *shard, uint64_t key_hash) {
+    struct last_delete *del = ring_find(&deletes_of(shard)->rings[0], key_hash);
+    if (del) del->is_reborn = true;
+}
+
+/* An answer also removes the values that its delete has seen. */
+void last_deletes_own_replaced(struct shard *shard, uint64_t key_hash) {
+    if (!deletes_of(shard)->source.applied) note_reborn(shard, key_hash);
+}
+
+void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot, uint64_t clock) {
+    if (clock && arrives_void(shard, &deletes_of(shard)->source, key_hash, kind, dot, clock)) note_void(shard, key_hash, dot, clock);
+    else note_reborn(shard, key_hash);
+}
+
+/* A value that the delete's sender has seen, and has kept, is not concurrent with the delete. */
+static void judge_survivors(struct shard *shard, struct handle *handle, void *arg) {
+    struct last_delete *one = arg;
+    const struct merge_source *source = &deletes_of(shard)->source;
+    enum kind kind = kind_of(handle->field_hash);
+    for (uint32_t i = 0; (kind == KIND_STRING || kind == KIND_FIELD) && i < handle->element->sibling_count; i++) {
+        const struct sibling *s = &handle->element->siblings[i];
+        if (source->applied && is_within(s->dot, source->applied)) continue;
+        if (is_older(one, kind, s->clock) || (source->is_peer && is_racing_update(shard, one, s->dot, s->clock)))
+            note_void(shard, one->key_hash, s->dot, s->clock);
+        else
+            one->is_reborn = true;
+    }
+}
+
+void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word, bool may_have_values) {
+    if (before_ms_in(word) > replication_of(shard)->merged_ms + CLOCK_AHEAD_MS_MAX) return; /* the deleting node's clock is wrong */
+    last_deletes_add(shard, key_hash, dot, word);
+    struct key *key = may_have_values ? shard_key_by_hash(shard, key_hash) : NULL;
+    enum key_type type = key && key_live(key) ? key_type(shard, key) : KEY_NONE;
+    struct last_delete one = {key_hash, dot, word & WORD_MASK, .is_reborn = may_have_values && !key_is_whole(shard, key_hash)};
+    if (type == KEY_STRING || (type == KEY_HASH && kind_in(word) == DELETE_OF_VALUE)) key_each_live(shard, key, judge_survivors, &one);
+    if (one.is_reborn) note_reborn(shard, key_hash);
+}
