@@ -48,6 +48,7 @@ static bool is_refused_add(const struct shard *shard, const struct handle *handl
 void losers_joined(struct shard *shard, const struct handle *handle) {
     struct buf *adds = &cache_of(shard)->adds;
     if (!is_register(handle) || !is_add_clock(element_newest(handle->element, shard->config.replicas)->clock)) return;
+    if (database_is_hidden(database_of(key_name(handle->key)))) return;
     if (!adds->len || memcmp(adds->data + adds->len - sizeof handle->key_hash, &handle->key_hash, sizeof handle->key_hash) != 0)
         buf_put(adds, &handle->key_hash, sizeof handle->key_hash);
     shard->may_repair = true;

@@ -45,7 +45,7 @@ uint64_t next_dot(struct shard *shard, int64_t now_ms) {
     bool is_first = c->applied.count && c->applied.at->replica == self_of(shard);
     uint64_t n = is_first && !c->extra_count ? ++c->applied.at->counter : apply_next(c, self_of(shard));
     assert(n < DOT_COUNTER_MAX);
-    if (!replication_of(shard)->clock_held) shard_tick(shard, now_ms);
+    if (!replication_of(shard)->clock_held) hlc_tick(&shard->clock, now_ms);
     if (replication_of(shard)->removed) replication_of(shard)->removed->count = 0;
     return n;
 }

@@ -3,6 +3,7 @@
 Each server runs twice, with few and with many commands in pipelines of 16 on 1,000 keys. The difference is what the commands cost.
 Only the parsing and running of requests is counted, since the work of timers grows with the time that a run takes.
 Loads that end in -PEER count the merging of deltas on a second node instead. GET-LEAF counts hits on a leaf.
+Loads that end in -MEMBER count the requests of a node that has a peer, and those that end in -DELTA its encoding of deltas.
 Loads that end in -RULE run beside a rule of cache-keys for other keys.
 A server that has format levels runs at its highest one. ONLY=GET,GET-USER in the environment chooses among the loads."""
 import os
@@ -35,6 +36,8 @@ LOADS = {"GET": [SET, GET], "SET": [SET, SET], "INCR": [SET, INCR],
          "SET-NEW": [SET_NEW], "HSET": [HSET, HSET], "HSET-NEW-5": [HSET_NEW], "LPUSH": [LPUSH], "RPUSH-10": [RPUSH_10], "ZADD": [ZADD], "XADD": [XADD],
          "SET-NX": [ADD], "LOCK": [LOCK], "DEL": [SET_NEW, DEL], "RPOP": [LPUSH, RPOP], "SCRIPT": [SCRIPT, SCRIPT],
          "SET-PEER": [SET, SET], "SET-EX-PEER": [SET_EX, SET_EX], "DEL-PEER": [SET_NEW, DEL],
+         "GET-MEMBER": [SET, GET], "SET-MEMBER": [SET, SET], "SET-EX-MEMBER": [SET_EX, SET_EX], "DEL-MEMBER": [SET_NEW, DEL],
+         "DEL-ABSENT-MEMBER": [DEL], "DEL-DELTA": [SET_NEW, DEL],
          "GET-USER": [SET, GET], "SET-USER": [SET, SET], "GET-LEAF": [SET, GET, GET], "GET-RULE": [SET, GET], "SET-RULE": [SET, SET]}
 # The rules for loads that end in -USER. The keys fit the last pattern.
 USER = ["on", ">secret", "+@read", "+@write", "~session:*", "%R~shared:*", "~key:*"]
@@ -85,7 +88,10 @@ def await_peer(s):
 
 def run_load(s, name, count):
     """A peer gets each pipeline before the next, so that it merges the same deltas in each run."""
-    then = await_peer if name.endswith("-PEER") else lambda s: None
+    then = await_peer if name.endswith(("-PEER", "-DELTA")) else lambda s: None
+    if name.endswith("-MEMBER"):
+        loads.ask(s, "SET", "met", "1")
+        await_peer(s)
     if name.endswith("-USER"):
         log_in(s)
     if name.endswith("-RULE") and loads.ask(s, "CONFIG", "SET", "cache-keys", "cache:") != b"+OK\r\n":
@@ -105,15 +111,15 @@ def commands_of(binary, name, ports, folder):
 
 
 def instructions(binary, name, count):
-    ports = [servers.free_port() for _ in range(1 + name.endswith(("-PEER", "-LEAF")))]
-    counted = "read_deltas" if name.endswith("-PEER") else "resp_client_data"
+    ports = [servers.free_port() for _ in range(1 + name.endswith(("-PEER", "-LEAF", "-MEMBER", "-DELTA")))]
+    counted = {"PEER": "read_deltas", "DELTA": "delta_write*"}.get(name.split("-")[-1], "resp_client_data")
     with tempfile.TemporaryDirectory() as folder:
         commands = commands_of(binary, name, ports, folder)
         commands[0][:0] = ["valgrind", "--tool=callgrind", "--toggle-collect=" + counted, "--callgrind-out-file=build/callgrind." + name]
         processes = [subprocess.Popen(command, stderr=subprocess.PIPE, text=True) for command in commands]
         try:
             with connect(ports[0]) as first, connect(ports[-1]) as last:
-                run_load(first if name.endswith("-LEAF") else last, name, count)
+                run_load(last if name.endswith("-PEER") else first, name, count)
         finally:
             for process in processes:
                 process.terminate()
