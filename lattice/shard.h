@@ -16,6 +16,7 @@
 #include "lattice/replication/exchange.h"
 #include "lattice/replication/reserved.h"
 #include "lattice/storage/keys.h"
+#include "lattice/values/revived.h"
 
 struct shard *shard_new(uint32_t index, const struct shard_config *config);
 void shard_free(struct shard *shard);
@@ -71,6 +72,8 @@ void shard_set_until(struct shard *shard, struct key_ref ref, struct bytes value
 void shard_edit(struct shard *shard, struct key_ref ref, struct bytes value, int64_t now_ms);
 /* shard_edit for a change of some bytes, as SETRANGE makes it. A string that is too short gets zeros first. */
 void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct bytes part, int64_t now_ms);
+/* shard_patch for a client's command, which says how its bytes join those of a string that has expired only here. */
+void shard_change(struct shard *shard, struct key_ref ref, enum string_change change, size_t at, struct bytes part, int64_t now_ms);
 /* shard_set_until for such a change. */
 void shard_patch_until(struct shard *shard, struct key_ref ref, size_t at, struct bytes part, int64_t at_ms, int64_t now_ms);
 /* True if a patch of the key's string, which has this length, costs as much as its bytes. Else each one may copy the string. */

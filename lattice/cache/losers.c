@@ -6,7 +6,7 @@
 
 /* Which siblings of a key's elements to remove. */
 struct verdict {
-    bool (*loses)(const struct shard *shard, const struct handle *handle, const struct sibling *s, const struct verdict *v);
+    sibling_test *loses;
     struct void_range values;
     int64_t now_ms;
     bool has_loser, has_other;
@@ -17,7 +17,8 @@ struct verdict {
 static bool is_register(const struct handle *handle) { return handle->field_hash == KIND_STRING || kind_of(handle->field_hash) == KIND_FIELD; }
 
 /* A counter or HyperLogLog has additions of several clients, which survive a delete. */
-static bool is_void(const struct shard *shard, const struct handle *handle, const struct sibling *s, const struct verdict *v) {
+static bool is_void(const struct shard *shard, const struct handle *handle, const struct sibling *s, const void *arg) {
+    const struct verdict *v = arg;
     (void)shard;
     if (dot_replica(s->dot) != dot_replica(v->values.dot) || clock_of(s->clock) > v->values.clock) return false;
     if (element_has_increments(handle->element)) return false;
@@ -33,7 +34,8 @@ static bool has_ended(const struct shard *shard, const struct handle *handle, co
     return key_ttl_index(handle->key) && field_end_of_value(shard, handle->key, field_name(handle->field), value) <= now_ms;
 }
 
-static bool is_refused_add(const struct shard *shard, const struct handle *handle, const struct sibling *s, const struct verdict *v) {
+static bool is_refused_add(const struct shard *shard, const struct handle *handle, const struct sibling *s, const void *arg) {
+    const struct verdict *v = arg;
     const struct element *e = handle->element;
     const struct replicas *replicas = shard->config.replicas;
     for (const struct sibling *other = e->siblings; is_add_clock(s->clock) && other < e->siblings + e->sibling_count; other++)
@@ -71,35 +73,9 @@ static void count_losers(struct shard *shard, struct handle *handle, void *arg) 
         *(is_register(handle) && v->loses(shard, handle, &e->siblings[i], v) ? &v->has_loser : &v->has_other) = true;
 }
 
-struct listed_dots {
-    struct shard *shard;
-    struct buf dots;
-};
-
-static bool remove_if_listed(struct dot dot, const void *arg) {
-    const struct listed_dots *l = arg;
-    for (size_t at = 0; at < l->dots.len; at += sizeof dot)
-        if (memcmp(l->dots.data + at, &dot, sizeof dot) == 0) return see_and_remove(dot, &l->shard);
-    return false;
-}
-
 static void remove_from_element(struct shard *shard, struct handle *handle, void *arg) {
     const struct verdict *v = arg;
-    const struct element *e = handle->element;
-    struct listed_dots losers = {.shard = shard};
-    bool keeps_own = false;
-    for (uint32_t i = 0; is_register(handle) && i < e->sibling_count; i++) {
-        if (v->loses(shard, handle, &e->siblings[i], v)) buf_put(&losers.dots, &e->siblings[i].dot, sizeof(struct dot));
-        else keeps_own |= dot_is_own(e->siblings[i].dot, shard);
-    }
-    if (losers.dots.len && !keeps_own) {
-        uint64_t n = next_dot(shard, v->now_ms);
-        handle_begin_change(shard, handle);
-        handle_drop_if(shard, handle, remove_if_listed, &losers);
-        handle_end_change(shard, handle);
-        log_mutation(shard, n, handle->key_hash, handle->field_hash, handle->field ? field_name(handle->field) : (struct bytes){0});
-    }
-    buf_fini(&losers.dots);
+    if (is_register(handle)) remove_siblings(shard, handle, v->loses, v, v->now_ms);
 }
 
 static bool is_that_string(enum kind kind, struct dot dot, const void *that) { return kind == KIND_STRING && dot.v == ((const struct dot *)that)->v; }

@@ -2,6 +2,7 @@
 
 #include <stdlib.h>
 
+#include "core/minmax.h"
 #include "core/order.h"
 #include "lattice/cache/lacked.h"
 #include "lattice/cache/revival_facts.h"
@@ -182,6 +183,23 @@ static void revive_element(struct shard *shard, struct key_ref ref, struct copie
     buf_fini(&ttl);
 }
 
+/* The joined string takes the clock of the new one, and so wins over it. Zeros of the new string stand for bytes that were not written. */
+static void revive_changed(struct shard *shard, struct key_ref ref, struct copied c, enum string_change change, int64_t now_ms) {
+    const struct key *key = shard_key_by_ref(shard, ref);
+    struct view view;
+    const struct sibling *new = key ? element_newest(key_string_element(key, &view), shard->config.replicas) : NULL;
+    if (!new || !clock_has(new->clock, WRITE_IF_ENDED) || !key_is_whole(shard, ref.hash)) return;
+    size_t at = change == CHANGE_APPEND ? c.value.len : 0, len = max_u64(c.value.len, at + new->len);
+    uint8_t *joined = mem_zero(len + 1, 1);
+    if (c.value.len) memcpy(joined, c.value.data, c.value.len);
+    for (size_t i = 0; i < new->len; i++)
+        if (new->data[i]) joined[at + i] = new->data[i] | (change == CHANGE_BITS ? joined[at + i] : 0);
+    c.value = bytes_of(joined, len);
+    c.clock = revived_clock(KIND_STRING, new->clock);
+    copied_write(shard, ref, &c, now_ms);
+    mem_free(joined);
+}
+
 /* False if the merge has also brought the key's removal, or another type. */
 static bool goes_on(const struct shard *shard, struct key_ref ref, const struct copy_head *head, bool is_field) {
     const struct key *key = shard_key_by_ref(shard, ref);
@@ -206,8 +224,11 @@ static void revive(struct shard *shard, const struct revival *one, int64_t now_m
     if (head.end_ms > f.deleted_ms && goes_on(shard, ref, &head, one->of.field_hash)) {
         facts_write(shard, one->of, FACT_REVIVED, one->id, buf_bytes(&one->copy), now_ms);
         for (int notes = 0; notes < 2; notes++)
-            for (struct wire_reader pass = r; plan_next(&pass, &c);)
-                if ((kind_of(c.field_hash) == KIND_NOTE) == notes) revive_element(shard, ref, c, one->of.field_hash, now_ms);
+            for (struct wire_reader pass = r; plan_next(&pass, &c);) {
+                if ((kind_of(c.field_hash) == KIND_NOTE) != notes) continue;
+                if (head.change) revive_changed(shard, ref, c, head.change, now_ms);
+                else revive_element(shard, ref, c, one->of.field_hash, now_ms);
+            }
         if (shard_key_by_ref(shard, ref)) key_note_partial(shard, ref.hash);
     }
     wire_close(&r);

@@ -18,6 +18,7 @@
  * A node that must first read the values from its SSD extends the hidden hash's TTL by a few seconds, and revives only within these.
  *
  * A counter comes back as a value, to which the new increments add. Two nodes that revive it write equal values, so nothing counts twice.
+ * The old bytes of a string come back joined with those of APPEND, SETBIT or SETRANGE.
  * An expiring field has a hidden hash of its own. A write that replaces a whole string or field makes no copy, since it wins anyway.
  *
  * Threads: hold the shard's lock. */
@@ -25,6 +26,7 @@
 #define ANNEAL_LATTICE_CACHE_REVIVAL_H
 
 #include "lattice/storage/hooks.h"
+#include "lattice/values/revived.h"
 
 /* Part of a shard: the work that merges have queued for revival_write. Starts as {0}. */
 struct revivals {
@@ -37,6 +39,9 @@ struct revivals {
 
 /* A client's write of this type is about to remove the key. `key` is NULL if it is evicted. */
 void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms);
+/* A client is about to change a part of a string. `visible` is NULL if it is absent or expired. True: the write continues an expired
+ * string that may be revived, and needs WRITE_IF_ENDED. */
+bool revival_string_changes(struct shard *shard, struct key_ref ref, const struct key *visible, enum string_change change, int64_t now_ms);
 struct field_life;
 /* An increment is about to remove this expired field. */
 void revival_field_begins(struct shard *shard, struct key_ref ref, struct key *key, const struct field_life *life, int64_t now_ms);

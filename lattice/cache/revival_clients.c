@@ -52,21 +52,33 @@ static void write_copy(struct shard *shard, struct key *key, struct copy_source 
     buf_fini(&copy);
 }
 
-void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms) {
-    if (type == KEY_NONE || !may_be_extended(shard, key, ref.hash, now_ms) || copy_loses_tags(shard, key, ref.hash, type)) return;
-    struct copy_head head = {ref.name, type_shown(type_kind(type)), expiry_due(shard, key, ref.hash, NULL), now_ms, false};
+static void copy_key(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, enum string_change change, int64_t now_ms) {
+    if (!may_be_extended(shard, key, ref.hash, now_ms) || copy_loses_tags(shard, key, ref.hash, type)) return;
+    struct copy_head head = {ref.name, type_shown(type_kind(type)), expiry_due(shard, key, ref.hash, NULL), now_ms, change, false};
     write_copy(shard, key, copy_of_key(ref.hash), &head, now_ms);
+}
+
+void revival_key_begins(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, int64_t now_ms) {
+    if (type != KEY_NONE) copy_key(shard, ref, key, type, CHANGE_NONE, now_ms);
+}
+
+bool revival_string_changes(struct shard *shard, struct key_ref ref, const struct key *visible, enum string_change change, int64_t now_ms) {
+    struct view view;
+    const struct sibling *value = visible ? element_newest(key_string_element(visible, &view), shard->config.replicas) : NULL;
+    if (!makes_copies(shard) || (visible && !(value && clock_has(value->clock, WRITE_IF_ENDED)))) return false;
+    if (!visible) copy_key(shard, ref, shard_key_by_ref(shard, ref), KEY_STRING, change, now_ms);
+    return revival_state_of(shard, ref.hash) == REVIVAL_POSSIBLE;
 }
 
 void revival_field_begins(struct shard *shard, struct key_ref ref, struct key *key, const struct field_life *life, int64_t now_ms) {
     if (!life->is_live || !makes_copies(shard)) return;
-    struct copy_head head = {ref.name, KEY_HASH, life->end_ms, now_ms, false};
+    struct copy_head head = {ref.name, KEY_HASH, life->end_ms, now_ms, CHANGE_NONE, false};
     write_copy(shard, key, (struct copy_source){ref.hash, life->field_hash}, &head, now_ms);
 }
 
 bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms) {
     if (!revival_state_of(shard, key_hash)) return false;
-    write_copy(shard, key, copy_of_key(key_hash), &(struct copy_head){key_name(key), key_type(shard, key), end_ms, key_begun_ms(key), true},
+    write_copy(shard, key, copy_of_key(key_hash), &(struct copy_head){key_name(key), key_type(shard, key), end_ms, key_begun_ms(key), CHANGE_NONE, true},
                now_ms);
     return true;
 }

@@ -9,7 +9,7 @@
 
 void copy_write_head(struct wire_writer *w, const struct copy_head *head) {
     wire_bytes(w, head->key);
-    wire_u64(w, type_kind(head->type));
+    wire_u64(w, type_kind(head->type) + (uint64_t)head->change * (KIND_MASK + 1));
     wire_u64(w, (uint64_t)head->end_ms);
     wire_u64(w, (uint64_t)head->begun_ms);
 }
@@ -17,7 +17,9 @@ void copy_write_head(struct wire_writer *w, const struct copy_head *head) {
 bool plan_open(const struct shard *shard, struct bytes plan, struct wire_reader *r, struct copy_head *head) {
     if (wire_open_from(r, plan, shard->config.replicas, WIRE_FOREIGN) != STATUS_OK) return false;
     head->key = wire_read_bytes(r);
-    head->type = type_of_kind(kind_of(wire_read_u64(r)));
+    uint64_t type = wire_read_u64(r);
+    head->type = type_of_kind(kind_of(type));
+    head->change = (enum string_change)(type / (KIND_MASK + 1) & CHANGE_BYTES);
     head->end_ms = (int64_t)wire_read_u64(r);
     head->begun_ms = (int64_t)wire_read_u64(r);
     return true;

@@ -1,6 +1,6 @@
 /* The copy of an expired key or field (revival.h).
  *
- *   copy     := key type end begun dot context element* 0
+ *   copy     := key type+change end begun dot context element* 0
  *   element  := field-hash count (dot first)* flags [name value clock adds-from end]
  *   question := copy dot+
  *
@@ -24,6 +24,7 @@ struct copy_head {
     struct bytes key;
     enum key_type type;
     int64_t end_ms, begun_ms; /* when the key had expired, and when it was recreated */
+    enum string_change change;
     bool only_older;          /* not stored: the key has new writes, so only values from before the expiry are copied */
 };
 

@@ -15,44 +15,19 @@ static int by_field_and_id(const void *a, const void *b) {
     return order ? order : order_u64(&((const struct removed_field *)a)->id, &((const struct removed_field *)b)->id);
 }
 
-static bool is_void(const struct undoing *u, uint64_t field_hash, uint64_t clock) {
+static bool is_void(const struct shard *shard, const struct handle *handle, const struct sibling *s, const void *arg) {
+    const struct undoing *u = arg;
+    uint64_t field_hash = handle->field_hash, clock = s->clock;
+    (void)shard;
     size_t count = u->removed.len / sizeof(struct removed_field);
     const struct removed_field *one = count ? bsearch(&field_hash, u->removed.data, count, sizeof *one, order_u64) : NULL;
     while (one && (const uint8_t *)(one + 1) < u->removed.data + u->removed.len && one[1].field_hash == field_hash) one++;
     return is_revived(field_hash, clock) && (clock_ms(clock) <= u->deleted_ms || (one && clock_ms(clock) <= clock_ms(one->id)));
 }
 
-struct void_values {
-    struct shard *shard;
-    struct buf dots;
-};
-
-static bool remove_if_listed(struct dot dot, const void *arg) {
-    const struct void_values *p = arg;
-    return bsearch(&dot.v, p->dots.data, p->dots.len / sizeof dot, sizeof dot, order_u64) && see_and_remove(dot, (const void *)&p->shard);
-}
-
-/* A write removes the earlier value of its replica. So a node whose own value is to stay leaves the element to the node that revived it. */
 static void remove_if_void(struct shard *shard, struct handle *handle, void *arg) {
-    const struct undoing *u = arg;
-    const struct element *e = handle->element;
-    struct void_values p = {.shard = shard};
-    bool keeps_own = false;
-    if (handle->field_hash == KIND_EXPIRY || kind_is_remark(kind_of(handle->field_hash))) return;
-    for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
-        bool goes = is_void(u, handle->field_hash, s->clock);
-        if (goes) buf_put(&p.dots, &s->dot, sizeof s->dot);
-        keeps_own |= !goes && dot_is_own(s->dot, shard);
-    }
-    if (p.dots.len && !keeps_own) {
-        struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};
-        uint64_t n = next_dot(shard, u->now_ms);
-        handle_begin_change(shard, handle);
-        handle_drop_if(shard, handle, remove_if_listed, &p);
-        handle_end_change(shard, handle);
-        log_mutation(shard, n, handle->key_hash, handle->field_hash, name);
-    }
-    buf_fini(&p.dots);
+    if (handle->field_hash != KIND_EXPIRY && !kind_is_remark(kind_of(handle->field_hash)))
+        remove_siblings(shard, handle, is_void, arg, ((const struct undoing *)arg)->now_ms);
 }
 
 void revival_undo(struct shard *shard, struct copy_source of, int64_t now_ms) {

@@ -29,7 +29,8 @@ static inline uint64_t marked_clock(struct shard *shard, uint64_t key_hash) {
  * members have it, and so are its updates. */
 static inline bool is_update_of(const struct shard *shard, uint64_t key_hash, const struct element *old, bool is_field) {
     const struct shard_replication *r = replication_of(shard);
-    if (!cache_of(shard)->held.has_members || !old->sibling_count || !r->clock_held || is_copy_clock(shard->clock)) return false;
+    if (!cache_of(shard)->held.has_members || !old->sibling_count || !r->clock_held) return false;
+    if (is_copy_clock(shard->clock) || clock_is_conditional(shard->clock)) return false;
     const struct sibling *last = old->sibling_count == 1 ? old->siblings : element_newest(old, shard->config.replicas);
     if (!is_update_clock(last->clock)) {
         uint32_t writer = dot_replica(last->dot);

@@ -4,6 +4,7 @@
  * to the log. The record lists the removed dots of other replicas. Those of this node are left out: its newer write implies
  * that they are gone. The shard stays locked for all of this. */
 #include <assert.h>
+#include <stdlib.h>
 
 #include "core/hlc.h"
 #include "core/minmax.h"
@@ -114,6 +115,35 @@ void remove_element(struct shard *shard, struct handle *handle, struct bytes nam
     uint64_t n = next_dot(shard, now_ms);
     clear_element(shard, handle, NULL);
     log_mutation(shard, n, handle->key_hash, handle->field_hash, name);
+}
+
+struct listed_dots {
+    struct shard *shard;
+    struct buf dots; /* sorted, as the siblings are */
+};
+
+static bool remove_if_listed(struct dot dot, const void *arg) {
+    const struct listed_dots *l = arg;
+    return bsearch(&dot, l->dots.data, l->dots.len / sizeof dot, sizeof dot, dot_compare) && see_and_remove(dot, &l->shard);
+}
+
+void remove_siblings(struct shard *shard, struct handle *handle, sibling_test *goes, const void *arg, int64_t now_ms) {
+    const struct element *e = handle->element;
+    struct listed_dots l = {.shard = shard};
+    bool keeps_own = false;
+    for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
+        if (goes(shard, handle, s, arg)) buf_put(&l.dots, &s->dot, sizeof s->dot);
+        else keeps_own |= dot_is_own(s->dot, shard);
+    }
+    if (l.dots.len && !keeps_own) {
+        struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};
+        uint64_t n = next_dot(shard, now_ms);
+        handle_begin_change(shard, handle);
+        handle_drop_if(shard, handle, remove_if_listed, &l);
+        handle_end_change(shard, handle);
+        log_mutation(shard, n, handle->key_hash, handle->field_hash, name);
+    }
+    buf_fini(&l.dots);
 }
 
 /* --------------------------------------------------------------------- log */

@@ -146,6 +146,35 @@ static void add_found(struct shard *shard, uint64_t key_hash) {
     shard->may_repair = true;
 }
 
+struct outliving {
+    const struct shard *shard;
+    const struct context *theirs; /* NULL: the eviction has been applied */
+    bool has_own;
+};
+
+static bool is_seen_or_part(struct write w, void *arg) {
+    struct outliving *o = arg;
+    if (o->theirs && context_has(o->theirs, w.dot)) return true;
+    o->has_own |= dot_is_own(w.dot, o->shard);
+    return marks_of(w.clock) != MARK_FIRST;
+}
+
+/* The same message may recreate the key, which would then have this node's write to the old one. */
+static void note_own_remainder(struct shard *shard, uint64_t key_hash, const struct context *theirs) {
+    const struct key *key = shard_key_by_hash(shard, key_hash);
+    struct outliving o = {shard, theirs, false};
+    if (!key || !key_has_fields(key) || database_is_hidden(database_of(key_name(key)))) return;
+    if (!each_write(key, is_seen_or_part, &o) || !o.has_own) return;
+    add_hash(shard, &remainders_of(shard)->own, key_hash);
+    add_found(shard, key_hash);
+}
+
+static bool take_hash(struct shard *shard, struct sorted *set, uint64_t key_hash) {
+    bool had = set->count && sorted_has(set, key_hash);
+    if (had) sorted_remove(set, sorted_find(set, key_hash), &shard->aside);
+    return had;
+}
+
 void remainders_cells_leave(struct shard *shard) {
     struct remainders *r = remainders_of(shard);
     sorted_fini(&r->in_pull, &shard->aside);
@@ -186,14 +215,22 @@ void remainders_key_removed(struct shard *shard, uint64_t key_hash, bool has_evi
     struct sorted *found = &remainders_of(shard)->found;
     if (!has_evicted_something && !found->count) return;
     if (!key_has_values(shard, key_hash)) {
-        if (found->count && sorted_has(found, key_hash)) sorted_remove(found, sorted_find(found, key_hash), &shard->aside);
+        take_hash(shard, found, key_hash);
+        take_hash(shard, &remainders_of(shard)->own, key_hash);
     } else if (has_evicted_something) {
+        note_own_remainder(shard, key_hash, NULL);
         suspect(shard, (struct suspect){key_hash, BY_EVICTION, false});
     }
 }
 
+static bool may_be_evicted(struct shard *shard, uint64_t key_hash, const struct context *theirs) {
+    if (all_values(shard, key_hash, is_unseen, theirs)) return false;
+    suspect(shard, (struct suspect){key_hash, BY_EVICTION, true});
+    return true;
+}
+
 void remainders_eviction_comes(struct shard *shard, uint64_t key_hash, const struct context *theirs) {
-    if (!all_values(shard, key_hash, is_unseen, theirs)) suspect(shard, (struct suspect){key_hash, BY_EVICTION, true});
+    if (may_be_evicted(shard, key_hash, theirs)) note_own_remainder(shard, key_hash, theirs);
 }
 
 bool remainders_note_evictions(struct shard *shard, const struct context *theirs, enum record_cause cause) {
@@ -206,7 +243,7 @@ bool remainders_note_evictions(struct shard *shard, const struct context *theirs
 static void key_may_be_evicted(struct shard *shard, const struct key *key, const struct context *theirs, enum record_cause cause) {
     if (!key_has_fields(key) && !key_may_count(key)) return;
     uint64_t hash = key_hash(shard, key);
-    if (cause == CAUSE_EVICTED || may_have_been_timed(shard, hash)) remainders_eviction_comes(shard, hash, theirs);
+    if (cause == CAUSE_EVICTED || may_have_been_timed(shard, hash)) may_be_evicted(shard, hash, theirs);
 }
 
 static void ghosts_may_be_evicted(struct shard *shard, struct ghost_walk w, const struct context *theirs, enum record_cause cause) {
@@ -214,7 +251,7 @@ static void ghosts_may_be_evicted(struct shard *shard, struct ghost_walk w, cons
     for (struct ghost ghost; ghosts_next(shard, &w, &ghost);) {
         if (ghost.key_hash == looked_at || !kind_has_field(kind_of(ghost.field_hash))) continue;
         if ((cause == CAUSE_EVICTED || ghost.timed) && !context_has(theirs, ghost.dot))
-            remainders_eviction_comes(shard, looked_at = ghost.key_hash, theirs);
+            may_be_evicted(shard, looked_at = ghost.key_hash, theirs);
     }
 }
 
@@ -267,7 +304,8 @@ bool remainders_next(struct shard *shard, uint64_t *key_hash) {
         struct sorted_at at = {0};
         memcpy(key_hash, sorted_next(found, &at), sizeof *key_hash);
         sorted_remove(found, at, &shard->aside);
-        if (!is_remainder(shard, *key_hash, NULL)) continue;
+        bool has_own_part = take_hash(shard, &remainders_of(shard)->own, *key_hash) && key_has_values(shard, *key_hash);
+        if (!has_own_part && !is_remainder(shard, *key_hash, NULL)) continue;
         /* Peers must apply the first eviction before this one, or they would show the key without its last writes. */
         resets_join(shard, &remainders_of(shard)->evictions);
         return true;
@@ -288,5 +326,6 @@ void remainders_fini(struct shard *shard) {
     vclock_fini(&r->evictions);
     buf_fini(&r->suspects);
     sorted_fini(&r->found, &shard->aside);
+    sorted_fini(&r->own, &shard->aside);
     sorted_fini(&r->in_pull, &shard->aside);
 }

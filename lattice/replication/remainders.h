@@ -1,7 +1,8 @@
 /* Finds what concurrent writes have left of evicted keys, so that a key is whole or absent. From format level 3 on.
  *
  * Example: a deletes a session to make room, while b sets one of its fields. That write wins, as it does over DEL. But a session with
- * one field is wrong, so each node that has both evicts this **remainder**, too. A string, or a recreated key, is never a remainder.
+ * one field is wrong, so each node that has both evicts this **remainder**, too. A string is never a remainder. If a has recreated
+ * the key meanwhile, b evicts the new key, which would otherwise have a field of the old one.
  *
  *   which came first   how a merge finds the key
  *   the write          Evictions are flagged, and so is an answer without records that contains some.
@@ -26,6 +27,7 @@ struct remainders {
     enum record_cause cause; /* the highest cause among `evictions`; CAUSE_NONE: none */
     struct buf suspects;     /* possible remainders of the current merge */
     struct sorted found;     /* hashes of the keys that are to be evicted */
+    struct sorted own;       /* those of them that are evicted even if they were recreated */
     struct sorted in_pull;   /* hashes of the keys that were evicted since this node sent its cells */
     uint64_t in_pull_most;   /* the limit of `in_pull`, since a pull may never be answered */
 };

@@ -143,6 +143,10 @@ void clear_element(struct shard *shard, struct handle *handle, void *arg);
 void begin_clearing(struct shard *shard, struct handle *handle); /* clear_element for a live element, without handle_end_change */
 /* A complete write; settle the key afterwards. */
 void remove_element(struct shard *shard, struct handle *handle, struct bytes name, int64_t now_ms);
+/* remove_element for some of the siblings. A write removes the earlier value of its replica, so a node whose own value is to stay writes
+ * nothing, and leaves the element to the other nodes. */
+typedef bool sibling_test(const struct shard *shard, const struct handle *handle, const struct sibling *s, const void *arg);
+void remove_siblings(struct shard *shard, struct handle *handle, sibling_test *goes, const void *arg, int64_t now_ms);
 void shard_log_add(struct shard *shard, const struct record *record);
 void shard_log_drop(struct shard *shard); /* drops the oldest record */
 /* Drops the oldest records, up to one that must stay. If a dot may go, so may all earlier ones of its replica. */

@@ -161,21 +161,49 @@ static void two_saves_by_del_and_hset_leave_a_hash(void **state) {
     }
 }
 
-static void an_older_string_does_not_outlive_an_eviction(void **state) {
-    (void)state;
+static void evict_keys(void) {
     struct rng rng;
     rng_seed(&rng, 1);
-    is_cut = true;
-    race("MSET k new later old", -1000, "SET k old");
-    pass_ms(100);
-    talk(&d, "SET later new", "+OK");
-    pass_ms(100);
     for (uint32_t i = 0; i < p->node->shard_count; i++) {
         shard_lock(p->node->shards[i]);
         shard_evict(p->node->shards[i], &(struct eviction){.how = EVICT_KEYS, .all_sizes = true}, &rng, 1 << 20, mono_us / 1000);
         shard_unlock(p->node->shards[i]);
     }
     talk(&a, "DBSIZE", ":0");
+}
+
+static void a_refilled_hash_has_no_field_of_the_evicted_one(void **state) {
+    (void)state;
+    for (int by_pull = 0; by_pull < 2; by_pull++) {
+        on_all("DEL h; HSET h version 1");
+        is_cut = by_pull;
+        evict_keys();
+        race("HSET h version 2", 30, "HSET h derived 1");
+        pass_ms(500);
+        is_cut = false;
+        all_say("HGET h derived", "nil");
+    }
+}
+
+static void a_string_that_has_expired_on_one_side_keeps_its_bytes(void **state) {
+    (void)state;
+    on_all("SET log login; SET bits \"\\x80\"; SET range abcd; SET fields ab; SET replaced old; SET ended old");
+    answer(&a, "PEXPIRE log 900; PEXPIRE bits 900; PEXPIRE range 900; PEXPIRE fields 900; PEXPIRE replaced 900; PEXPIRE ended 900");
+    pass_ms(300);
+    race_in_partition("EXPIRE log 600; EXPIRE bits 600; EXPIRE range 600; EXPIRE fields 600; EXPIRE replaced 600", 1000,
+                      "APPEND log -cart; APPEND log -pay; SETBIT bits 1 1; SETBIT bits 9999 1; SETRANGE range 1 XY; "
+                      "BITFIELD fields SET u8 8 99; APPEND replaced x; SET replaced new; APPEND replaced er; APPEND ended new");
+    all_say("MGET log range fields replaced ended; BITCOUNT bits; EXPIRE log 9999 LT", "[login-cart-pay aXYd ac newer new] :3 :0");
+}
+
+static void an_older_string_does_not_outlive_an_eviction(void **state) {
+    (void)state;
+    is_cut = true;
+    race("MSET k new later old", -1000, "SET k old");
+    pass_ms(100);
+    talk(&d, "SET later new", "+OK");
+    pass_ms(100);
+    evict_keys();
     is_cut = false;
     never_shows(&a, "GET k", "nil");
     all_say("MGET k later", "[nil new]");
@@ -272,6 +300,8 @@ int main(void) {
         FAR(a_cart_keeps_its_new_items, ""),
         FAR(two_saves_by_del_and_hset_leave_a_hash, ""),
         FAR(an_older_string_does_not_outlive_an_eviction, ""),
+        FAR(a_refilled_hash_has_no_field_of_the_evicted_one, ""),
+        FAR(a_string_that_has_expired_on_one_side_keeps_its_bytes, ""),
         FAR(the_oldest_deletes_are_forgotten_when_memory_is_short, ""),
         FAR(zadd_keeps_the_best_score, ""),
         FAR(zadd_runs_in_the_order_of_time, ""),

@@ -70,7 +70,7 @@ static void cmd_setbit(struct call *call) {
     if (was != bit || offset / 8 >= old.len) { /* otherwise nothing changes, and nothing is written */
         uint8_t byte = (uint8_t)read_bits(old, offset / 8 * 8, 8);
         write_bits(&byte, offset % 8, 1, (uint64_t)bit);
-        shard_patch(place.shard, place.ref, offset / 8, bytes_of(&byte, 1), call->now_ms);
+        shard_change(place.shard, place.ref, CHANGE_BITS, offset / 8, bytes_of(&byte, 1), call->now_ms);
     }
     resp_integer(call->out, was);
 }
@@ -407,13 +407,13 @@ static void patch_field(const struct call *call, const struct place *place, stru
     size_t first = step->offset / 8, len = (step->offset + step->width + 7) / 8 - first;
     memcpy(bytes, text.data + first, len);
     write_bits(bytes, step->offset % 8, step->width, bits);
-    shard_patch(place->shard, place->ref, first, bytes_of(bytes, len), call->now_ms);
+    shard_change(place->shard, place->ref, CHANGE_BYTES, first, bytes_of(bytes, len), call->now_ms);
 }
 
 /* A long string is not copied: each step that changes it is a write. `len` is its length before. */
 static void run_steps_in_place(struct call *call, struct place *place, const struct steps *steps, size_t len) {
     bool changed = steps->len > len;
-    if (changed) shard_patch(place->shard, place->ref, steps->len - 1, bytes_of("", 1), call->now_ms);
+    if (changed) shard_change(place->shard, place->ref, CHANGE_BYTES, steps->len - 1, bytes_of("", 1), call->now_ms);
     resp_array(call->out, steps->count);
     for (size_t i = 0; i < steps->count; i++) {
         struct scratch scratch;
@@ -447,7 +447,7 @@ static void run_steps(struct call *call, const struct steps *steps) {
         write_bits(copy.data, step->offset, step->width, bits);
         changed = true;
     }
-    if (changed) shard_edit(place.shard, place.ref, text, call->now_ms);
+    if (changed) shard_change(place.shard, place.ref, CHANGE_BYTES, 0, text, call->now_ms);
     buf_fini(&copy);
 }
 

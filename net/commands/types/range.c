@@ -43,7 +43,7 @@ static void cmd_setrange(struct call *call) {
     if (!call_fits(call, (uint64_t)at + part.len)) return; /* cannot overflow: both are below 2^63 */
     size_t end = (size_t)at + part.len;
     resp_integer(call->out, (int64_t)(end > old.len ? end : old.len));
-    shard_patch(place.shard, place.ref, (size_t)at, part, call->now_ms);
+    shard_change(place.shard, place.ref, CHANGE_BYTES, (size_t)at, part, call->now_ms);
 }
 
 /* --------------------------------------------------------------------- LCS */

@@ -365,7 +365,7 @@ static void cmd_append(struct call *call) {
     struct scratch scratch;
     struct bytes old = place_text(&place, &scratch);
     if (!call_fits(call, old.len + call->argv[2].len)) return;
-    shard_patch(place.shard, place.ref, old.len, call->argv[2], call->now_ms);
+    shard_change(place.shard, place.ref, CHANGE_APPEND, old.len, call->argv[2], call->now_ms);
     resp_integer(call->out, (int64_t)(old.len + call->argv[2].len));
 }
 
