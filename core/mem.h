@@ -78,6 +78,7 @@ struct mem_total {
     _Atomic uint64_t spilled, records; /* values that are in files, and not counted in `ghosts`; keys that have a record there */
     _Atomic uint64_t revoked_bytes_max, revoked_bytes_max_of_peers; /* one application cannot add more; 0: there is no such limit */
     _Atomic uint64_t revoked_by[MEM_OWNERS];                        /* see lattice/cache/quotas.c */
+    _Atomic uint64_t deletes_bytes, deletes_forgotten; /* a part of `bytes`; DELs that found no room there */
     _Atomic uint64_t deletes_bytes_max;      /* of one shard, for lattice/replication/last_deletes.h; 0: its default */
     _Atomic uint64_t unread_log_bytes_max;   /* up to this `log_bytes`, no shard drops a record that the node has yet to send or store */
     _Atomic uint64_t log_bytes, reset_bytes; /* parts of `bytes` that are kept for other members, */

@@ -113,6 +113,8 @@
     X(bookkeeping_log_bytes, GAUGE, BYTES, "the replication log, from which a member catches up") \
     X(bookkeeping_resets_bytes, GAUGE, BYTES, "deleted and overwritten counters that not all members have confirmed") \
     X(bookkeeping_revocations_bytes, GAUGE, BYTES, "revoked keys, also those of final-deletes")   \
+    X(remembered_deletes_bytes, GAUGE, BYTES, "deletes and evictions that are remembered until all members have them, so that no older write undoes them") \
+    X(deletes_forgotten_early, COUNTER, COUNT, "DELs that were forgotten for lack of room, before all members had them") \
     X(keys_in_memory, GAUGE, COUNT, "keys of all databases that are at least partly in memory. DBSIZE also counts those that are evicted or on the SSD") \
     X(evicted_values, GAUGE, COUNT, "values that were evicted here, and that other nodes keep")
 
@@ -405,6 +407,8 @@ static void take_memory(struct host *h, struct snapshot *s) {
     s->bookkeeping_budget_bytes = (int64_t)budget_bytes(h->node);
     s->bookkeeping_log_bytes = (int64_t)logs;
     s->bookkeeping_resets_bytes = (int64_t)atomic_load(&h->node->memory.reset_bytes);
+    s->remembered_deletes_bytes = (int64_t)atomic_load(&h->node->memory.deletes_bytes);
+    s->deletes_forgotten_early = atomic_load(&h->node->memory.deletes_forgotten);
     s->bookkeeping_revocations_bytes = (int64_t)atomic_load(&h->node->memory.revoked_bytes);
     s->keys_in_memory = (int64_t)databases_count_resident(h->node);
     s->evicted_values = (int64_t)atomic_load(&h->node->memory.ghosts);

@@ -204,6 +204,10 @@ static void note_undated(struct shard *shard, const struct moment *now) {
     shard->config.cache_keys->has_undated = true;
 }
 
+void undated_fetch(struct shard *shard, uint64_t key_hash) {
+    if (!sorted_get(&stale_of(shard)->undated, key_hash)) note_undated(shard, &(struct moment){.key_hash = key_hash});
+}
+
 /* A ghost in a delta has a clock and a name. If it is late, only its value can show a conflict. */
 void cache_keys_ghost_arrived(struct shard *shard, const struct bare_write *w) {
     struct moment now = moment_now(shard, w->key.hash);

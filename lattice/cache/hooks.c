@@ -86,7 +86,7 @@ static void arrived(struct shard *shard, const struct arrival *a) {
     for (uint32_t i = 0; is_purge && i < a->count; i++) purges_field_arrives(shard, a->field, a->values[i].value);
     if (revoked_concerns(&cache_of(shard)->revoked, a->key.name)) revoked_arrives(shard, a->key.name, a->key.hash);
     if (cache_keys_are_set(shard->config.cache_keys)) cache_keys_arrived(shard, a);
-    if (last_deletes_any(&replication_of(shard)->deletes)) losers_arrived(shard, a);
+    if (last_deletes_any(&replication_of(shard)->deletes) || replication_of(shard)->deletes.undated.count) losers_arrived(shard, a);
 }
 
 static void own_removed(struct shard *shard, const struct handle *handle, const struct sibling *own) {
@@ -125,8 +125,13 @@ static void arrived_evicted(struct shard *shard, const struct bare_write *write,
     if (cache_of(shard)->watched) watched_outdates_copies(shard, hash);
     if (is_new) learned(shard, write);
     if (is_new && cache_keys_are_set(shard->config.cache_keys)) cache_keys_ghost_arrived(shard, write);
-    if (is_new && (write->kind == KIND_STRING || write->kind == KIND_FIELD)) last_deletes_judge(shard, hash, write->kind, write->dot, write->clock);
+    if (is_new && (write->kind == KIND_STRING || write->kind == KIND_FIELD))
+        last_deletes_judge(shard, hash, write->kind, write->dot, write->clock);
     if (cache_of(shard)->revoked.table.count) revoked_arrives(shard, (struct bytes){0}, hash);
+}
+
+static void needs_clocks(struct shard *shard, uint64_t hash) {
+    if (!(shard->spill && shard_want(shard, hash, false)) && shard->config.cache_keys) undated_fetch(shard, hash);
 }
 
 static void flushes(struct shard *shard, bool begins) {
@@ -170,6 +175,7 @@ const struct hooks cache_hooks = {
     .flushes = flushes,
     .refills = refills,
     .needs_base = spill_read_now,
+    .needs_clocks = needs_clocks,
     .misses_patch = shed_misses_patch,
     .is_shed = shed_has,
     .ghosts_removed = evicted_removed,

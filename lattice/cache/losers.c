@@ -14,7 +14,9 @@ struct verdict {
 
 /* ------------------------------------------------------------------- the rules */
 
-static bool is_register(const struct handle *handle) { return handle->field_hash == KIND_STRING || kind_of(handle->field_hash) == KIND_FIELD; }
+static bool is_register(const struct handle *handle) {
+    return handle->field_hash == KIND_STRING || kind_of(handle->field_hash) == KIND_FIELD;
+}
 
 /* A counter or HyperLogLog has additions of several clients, which survive a delete. */
 static bool is_void(const struct shard *shard, const struct handle *handle, const struct sibling *s, const void *arg) {
@@ -78,7 +80,9 @@ static void remove_from_element(struct shard *shard, struct handle *handle, void
     if (is_register(handle)) remove_siblings(shard, handle, v->loses, v, v->now_ms);
 }
 
-static bool is_that_string(enum kind kind, struct dot dot, const void *that) { return kind == KIND_STRING && dot.v == ((const struct dot *)that)->v; }
+static bool is_that_string(enum kind kind, struct dot dot, const void *that) {
+    return kind == KIND_STRING && dot.v == ((const struct dot *)that)->v;
+}
 
 /* A key with ghosts is left to the nodes that have its values, unless its only value is a void ghost. */
 static void remove_from_key_of(struct shard *shard, struct verdict *v) {
@@ -109,14 +113,18 @@ void losers_remove(struct shard *shard, int64_t now_ms) {
     for (size_t at = 0; at < found.len; at += sizeof(struct void_range)) {
         struct verdict v = {is_void, .now_ms = now_ms};
         memcpy(&v.values, found.data + at, sizeof v.values);
-        if (key_is_busy(shard, v.values.key_hash)) buf_put(voids, &v.values, sizeof v.values);
-        else remove_from_key_of(shard, &v);
+        if (key_is_busy(shard, v.values.key_hash))
+            buf_put(voids, &v.values, sizeof v.values);
+        else
+            remove_from_key_of(shard, &v);
     }
     for (size_t at = 0; at < hashes.len; at += sizeof(uint64_t)) {
         struct verdict v = {is_refused_add, .now_ms = now_ms};
         memcpy(&v.values.key_hash, hashes.data + at, sizeof(uint64_t));
-        if (key_is_busy(shard, v.values.key_hash)) buf_put(adds, &v.values.key_hash, sizeof(uint64_t));
-        else remove_from_key_of(shard, &v);
+        if (key_is_busy(shard, v.values.key_hash))
+            buf_put(adds, &v.values.key_hash, sizeof(uint64_t));
+        else
+            remove_from_key_of(shard, &v);
     }
     buf_fini(&found);
     buf_fini(&hashes);

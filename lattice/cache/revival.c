@@ -226,8 +226,10 @@ static void revive(struct shard *shard, const struct revival *one, int64_t now_m
         for (int notes = 0; notes < 2; notes++)
             for (struct wire_reader pass = r; plan_next(&pass, &c);) {
                 if ((kind_of(c.field_hash) == KIND_NOTE) != notes) continue;
-                if (head.change) revive_changed(shard, ref, c, head.change, now_ms);
-                else revive_element(shard, ref, c, one->of.field_hash, now_ms);
+                if (head.change)
+                    revive_changed(shard, ref, c, head.change, now_ms);
+                else
+                    revive_element(shard, ref, c, one->of.field_hash, now_ms);
             }
         if (shard_key_by_ref(shard, ref)) key_note_partial(shard, ref.hash);
     }

@@ -52,7 +52,8 @@ static void write_copy(struct shard *shard, struct key *key, struct copy_source 
     buf_fini(&copy);
 }
 
-static void copy_key(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, enum string_change change, int64_t now_ms) {
+static void copy_key(struct shard *shard, struct key_ref ref, struct key *key, enum key_type type, enum string_change change,
+                     int64_t now_ms) {
     if (!may_be_extended(shard, key, ref.hash, now_ms) || copy_loses_tags(shard, key, ref.hash, type)) return;
     struct copy_head head = {ref.name, type_shown(type_kind(type)), expiry_due(shard, key, ref.hash, NULL), now_ms, change, false};
     write_copy(shard, key, copy_of_key(ref.hash), &head, now_ms);
@@ -78,8 +79,8 @@ void revival_field_begins(struct shard *shard, struct key_ref ref, struct key *k
 
 bool revival_part_ends(struct shard *shard, struct key *key, uint64_t key_hash, int64_t end_ms, int64_t now_ms) {
     if (!revival_state_of(shard, key_hash)) return false;
-    write_copy(shard, key, copy_of_key(key_hash), &(struct copy_head){key_name(key), key_type(shard, key), end_ms, key_begun_ms(key), CHANGE_NONE, true},
-               now_ms);
+    write_copy(shard, key, copy_of_key(key_hash),
+               &(struct copy_head){key_name(key), key_type(shard, key), end_ms, key_begun_ms(key), CHANGE_NONE, true}, now_ms);
     return true;
 }
 

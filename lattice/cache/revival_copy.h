@@ -25,7 +25,7 @@ struct copy_head {
     enum key_type type;
     int64_t end_ms, begun_ms; /* when the key had expired, and when it was recreated */
     enum string_change change;
-    bool only_older;          /* not stored: the key has new writes, so only values from before the expiry are copied */
+    bool only_older; /* not stored: the key has new writes, so only values from before the expiry are copied */
 };
 
 /* An element as clients read it. */

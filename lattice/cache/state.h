@@ -33,6 +33,7 @@ struct stale_fills {
 
 void cache_keys_arrived(struct shard *shard, const struct arrival *a);
 void cache_keys_ghost_arrived(struct shard *shard, const struct bare_write *write);
+void undated_fetch(struct shard *shard, uint64_t key_hash); /* has shard_next_undated list the key until it is whole */
 void cache_keys_delete_stale(struct shard *shard, int64_t now_ms);
 void cache_keys_fini(struct shard *shard);
 

@@ -183,7 +183,8 @@ struct key *key_for_part(struct shard *shard, struct key_ref ref, enum key_type 
     revival_key_begins(shard, ref, key, type, now_ms);
     bool has_expired = expiry_due(shard, key, ref.hash, NULL) <= now_ms;
     key_end(shard, key, ref.hash, has_expired ? REMOVAL_EXPIRED : REMOVAL_NONE, now_ms);
-    if (has_expired && cache_of(shard)->held.has_members && (type == KEY_NONE || type == KEY_HASH)) remember_delete(shard, ref.hash, DELETE_EXPIRY, now_ms);
+    if (has_expired && cache_of(shard)->held.has_members && (type == KEY_NONE || type == KEY_HASH))
+        remember_delete(shard, ref.hash, DELETE_EXPIRY, now_ms);
     return shard_key_by_ref(shard, ref);
 }
 
@@ -239,7 +240,8 @@ static void write_dotted(struct shard *shard, struct key_ref ref, struct key *ke
     if (cache_of(shard)->watched) before = begin_watched(shard, &handle);
     if (element_live(handle.element)) {
         bool is_field = kind_of(field_hash) == KIND_FIELD;
-        if (marks_of(clock) == MARK_TIMED && (is_field || field_hash == KIND_STRING) && is_update_of(shard, ref.hash, handle.element, is_field))
+        if (marks_of(clock) == MARK_TIMED && (is_field || field_hash == KIND_STRING) &&
+            is_update_of(shard, ref.hash, handle.element, is_field))
             clock = conditional_clock(shard, clock, WRITE_IF_PRESENT);
         begin_clearing(shard, &handle);
         handle_change_again(shard, &handle);

@@ -35,7 +35,8 @@ static inline bool is_update_of(const struct shard *shard, uint64_t key_hash, co
     if (!is_update_clock(last->clock)) {
         uint32_t writer = dot_replica(last->dot);
         if (old->sibling_count > 1 || (writer == self_of(shard) && dot_counter(last->dot) > feed_sent(shard))) return false;
-        if (is_field && marks_of(last->clock) == MARK_TIMED && dot_counter(last->dot) > vclock_get(&r->deletes.stable, writer)) return false;
+        if (is_field && marks_of(last->clock) == MARK_TIMED && dot_counter(last->dot) > vclock_get(&r->deletes.stable, writer))
+            return false;
     }
     return !last_deletes_any(&r->deletes) || !last_deletes_pause_marks(shard, key_hash);
 }

@@ -90,7 +90,8 @@ void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct byte
 }
 
 void shard_change(struct shard *shard, struct key_ref ref, enum string_change change, size_t at, struct bytes part, int64_t now_ms) {
-    bool continues = cache_of(shard)->held.has_members && revival_string_changes(shard, ref, shard_peek(shard, ref, now_ms), change, now_ms);
+    bool continues =
+        cache_of(shard)->held.has_members && revival_string_changes(shard, ref, shard_peek(shard, ref, now_ms), change, now_ms);
     uint64_t plain = continues ? shard_begin_condition(shard, WRITE_IF_ENDED) : 0;
     shard_patch(shard, ref, at, part, now_ms);
     if (continues) shard_end_condition(shard, plain);

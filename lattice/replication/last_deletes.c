@@ -4,10 +4,12 @@
 
 #include "core/minmax.h"
 #include "lattice/replication/state.h"
+#include "lattice/storage/ghosts.h"
 
 #define RING_LEAST 8U
 #define RING_MOST (1U << 15) /* distances must fit into their bits */
 #define FOUND_LOOKS 256U
+#define UNDATED_OF_KEY_MOST 128U /* each value that comes is searched among them */
 #define SHARD_BYTES_DEFAULT (256U << 10)
 
 struct last_delete {
@@ -16,6 +18,10 @@ struct last_delete {
     uint64_t word : 47;
     uint64_t is_reborn : 1; /* later updates are of the key's new value */
     uint64_t back : 16;     /* 0: it is the first of its bucket */
+};
+struct undated_ghost {
+    struct last_delete by; /* begins with the key's hash */
+    struct dot dot;
 };
 #define WORD_MASK ((UINT64_C(1) << 47) - 1)
 #define SLOT_BYTES (sizeof(struct last_delete) + sizeof(uint32_t))
@@ -60,6 +66,7 @@ static void ring_resize(struct shard *shard, struct delete_ring *r, uint32_t cap
         const struct last_delete *one = ring_at(&old, old.first + i);
         ring_push(r, one->key_hash, one->dot, one->word, one->is_reborn);
     }
+    if (shard->config.total) atomic_fetch_add(&shard->config.total->deletes_bytes, ((uint64_t)cap - old.cap) * SLOT_BYTES);
     if (old.cap) mem_give(&shard->aside, old.at, old.cap * SLOT_BYTES);
 }
 
@@ -72,6 +79,7 @@ static __attribute__((noinline)) void make_room(struct shard *shard, struct dele
     if (r->count < r->cap) return;
     r->first++, r->count--;
     shard->paths.deletes_forgotten_early++;
+    if (shard->config.total && r == deletes_of(shard)->rings) atomic_fetch_add(&shard->config.total->deletes_forgotten, 1);
 }
 
 /* The new delete takes the place of the key's last one, so a DEL that is repeated keeps rule 2. */
@@ -90,7 +98,7 @@ void last_deletes_add(struct shard *shard, uint64_t key_hash, struct dot dot, ui
 
 bool last_deletes_await_stability(const struct shard *shard) {
     const struct last_deletes *d = deletes_of(shard);
-    return d->rings[0].cap || d->rings[1].cap || (!d->stable.count && shard->context.applied.count);
+    return d->rings[0].cap || d->rings[1].cap || d->undated.count || (!d->stable.count && shard->context.applied.count);
 }
 
 void last_deletes_stable(struct shard *shard, const struct vclock *stable) {
@@ -104,6 +112,14 @@ void last_deletes_stable(struct shard *shard, const struct vclock *stable) {
         }
         if (had < r->cap / 8 || (!had && r->cap)) ring_resize(shard, r, had ? r->cap / 2 : 0);
     }
+    struct sorted_at at = {0};
+    for (const struct undated_ghost *one; (one = sorted_next(&d->undated, &at));) {
+        if (key_is_whole(shard, one->by.key_hash))
+            sorted_remove(&d->undated, at, &shard->aside);
+        else
+            at.at++;
+    }
+    if (!d->undated.count) sorted_fini(&d->undated, &shard->aside);
 }
 
 void last_deletes_fini(struct shard *shard) {
@@ -111,6 +127,7 @@ void last_deletes_fini(struct shard *shard) {
     for (struct delete_ring *r = d->rings; r < d->rings + 2; r++) ring_resize(shard, r, 0);
     vclock_fini(&d->stable);
     buf_fini(&d->found);
+    sorted_fini(&d->undated, &shard->aside);
 }
 
 /* -------------------------------------------------------------------- for writers */
@@ -195,8 +212,10 @@ bool last_deletes_found(const struct shard *shard, uint64_t key_hash) {
 
 static void note_void(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t clock) {
     struct void_range *last = last_found(shard, key_hash), one = {key_hash, clock_of(clock), dot};
-    if (!last || dot_replica(last->dot) != dot_replica(dot)) buf_put(&deletes_of(shard)->found, &one, sizeof one);
-    else if (one.clock >= last->clock) *last = one;
+    if (!last || dot_replica(last->dot) != dot_replica(dot))
+        buf_put(&deletes_of(shard)->found, &one, sizeof one);
+    else if (one.clock >= last->clock)
+        *last = one;
     shard->may_repair = true;
 }
 
@@ -210,32 +229,95 @@ void last_deletes_own_replaced(struct shard *shard, uint64_t key_hash) {
     if (!deletes_of(shard)->source.applied) note_reborn(shard, key_hash);
 }
 
+/* For a write that is known to be concurrent with the delete, unless `is_reborn` says that this is in doubt. */
+static bool is_void(const struct shard *shard, const struct last_delete *by, enum kind kind, struct dot dot, uint64_t clock) {
+    return is_older(by, kind, clock) || (!by->is_reborn && is_racing_update(shard, by, dot, clock));
+}
+
+static void note_undated(struct shard *shard, const struct last_delete *by, enum kind kind, struct dot dot) {
+    struct sorted *undated = &deletes_of(shard)->undated;
+    if (kind_in(by->word) == DELETE_EXPIRY || (kind != KIND_STRING && (kind_in(by->word) != DELETE_OF_VALUE || by->is_reborn))) return;
+    struct sorted_at last = undated->count ? sorted_find(undated, by->key_hash) : (struct sorted_at){0};
+    last.at += UNDATED_OF_KEY_MOST - 1;
+    if (undated->count && sorted_with(undated, last, by->key_hash)) return;
+    undated->width = sizeof(struct undated_ghost);
+    sorted_add(undated, &(struct undated_ghost){*by, dot}, &shard->aside);
+    shard->hooks->needs_clocks(shard, by->key_hash);
+}
+
+/* A sender that has applied the delete judges its ghosts itself. */
+static void ghost_arrives(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot) {
+    const struct last_deletes *d = deletes_of(shard);
+    for (const struct delete_ring *r = d->rings; r < d->rings + 2; r++) {
+        struct last_delete *by = ring_find(r, key_hash);
+        if (!by) continue;
+        if (d->source.is_peer && d->source.applied && !is_within(by->dot, d->source.applied))
+            note_undated(shard, by, kind, dot);
+        else
+            by->is_reborn = true;
+    }
+}
+
+static bool was_void_as_ghost(const struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot, uint64_t clock) {
+    const struct sorted *undated = &deletes_of(shard)->undated;
+    if (!undated->count) return false;
+    struct sorted_at at = sorted_find(undated, key_hash);
+    for (const struct undated_ghost *one; (one = sorted_with(undated, at, key_hash)); at.at++)
+        if (one->dot.v == dot.v && is_void(shard, &one->by, kind, dot, clock)) return true;
+    return false;
+}
+
 void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot, uint64_t clock) {
-    if (clock && arrives_void(shard, &deletes_of(shard)->source, key_hash, kind, dot, clock)) note_void(shard, key_hash, dot, clock);
-    else note_reborn(shard, key_hash);
+    const struct merge_source *source = &deletes_of(shard)->source;
+    if (!clock)
+        ghost_arrives(shard, key_hash, kind, dot);
+    else if (arrives_void(shard, source, key_hash, kind, dot, clock) || was_void_as_ghost(shard, key_hash, kind, dot, clock))
+        note_void(shard, key_hash, dot, clock);
+    else
+        note_reborn(shard, key_hash);
 }
 
 /* A value that the delete's sender has seen, and has kept, is not concurrent with the delete. */
+static bool is_concurrent(const struct shard *shard, enum kind kind, struct dot dot) {
+    const struct vclock *seen = deletes_of(shard)->source.applied;
+    return (kind == KIND_STRING || kind == KIND_FIELD) && !(seen && is_within(dot, seen));
+}
+
+struct judging {
+    struct last_delete by;
+    bool spares_any;
+};
+
 static void judge_survivors(struct shard *shard, struct handle *handle, void *arg) {
-    struct last_delete *one = arg;
-    const struct merge_source *source = &deletes_of(shard)->source;
+    struct judging *j = arg;
     enum kind kind = kind_of(handle->field_hash);
-    for (uint32_t i = 0; (kind == KIND_STRING || kind == KIND_FIELD) && i < handle->element->sibling_count; i++) {
+    for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
         const struct sibling *s = &handle->element->siblings[i];
-        if (source->applied && is_within(s->dot, source->applied)) continue;
-        if (is_older(one, kind, s->clock) || (source->is_peer && is_racing_update(shard, one, s->dot, s->clock)))
-            note_void(shard, one->key_hash, s->dot, s->clock);
+        if (!is_concurrent(shard, kind, s->dot)) continue;
+        if (is_void(shard, &j->by, kind, s->dot, s->clock))
+            note_void(shard, j->by.key_hash, s->dot, s->clock);
         else
-            one->is_reborn = true;
+            j->spares_any = true;
+    }
+}
+
+static void judge_ghosts(struct shard *shard, struct judging *j) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, j->by.key_hash); ghosts_next(shard, &w, &ghost);) {
+        if (!is_concurrent(shard, kind_of(ghost.field_hash), ghost.dot)) continue;
+        note_undated(shard, &j->by, kind_of(ghost.field_hash), ghost.dot);
+        j->spares_any = true;
     }
 }
 
 void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word, bool may_have_values) {
     if (before_ms_in(word) > replication_of(shard)->merged_ms + CLOCK_AHEAD_MS_MAX) return; /* the deleting node's clock is wrong */
     last_deletes_add(shard, key_hash, dot, word);
-    struct key *key = may_have_values ? shard_key_by_hash(shard, key_hash) : NULL;
+    if (!may_have_values && shard_is_whole(shard)) return;
+    struct key *key = shard_key_by_hash(shard, key_hash);
     enum key_type type = key && key_live(key) ? key_type(shard, key) : KEY_NONE;
-    struct last_delete one = {key_hash, dot, word & WORD_MASK, .is_reborn = may_have_values && !key_is_whole(shard, key_hash)};
-    if (type == KEY_STRING || (type == KEY_HASH && kind_in(word) == DELETE_OF_VALUE)) key_each_live(shard, key, judge_survivors, &one);
-    if (one.is_reborn) note_reborn(shard, key_hash);
+    struct judging j = {{key_hash, dot, word & WORD_MASK, .is_reborn = !deletes_of(shard)->source.is_peer}, false};
+    if (type == KEY_STRING || (type == KEY_HASH && kind_in(word) == DELETE_OF_VALUE)) key_each_live(shard, key, judge_survivors, &j);
+    if (!shard_is_whole(shard)) judge_ghosts(shard, &j);
+    if (j.spares_any) note_reborn(shard, key_hash);
 }

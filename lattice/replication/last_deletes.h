@@ -22,6 +22,7 @@
 #define ANNEAL_LATTICE_REPLICATION_LAST_DELETES_H
 
 #include "core/bytes.h"
+#include "core/sorted.h"
 #include "lattice/storage/hooks.h"
 
 #define DELETE_MARGIN_MS 20 /* clocks cannot order a DEL and a write that are closer than this */
@@ -51,9 +52,10 @@ struct last_deletes {
         uint32_t *newest; /* for each bucket, the number of its last delete */
         uint32_t first, count, cap;
     } rings[2];
-    int64_t latest_ms;    /* no `before_ms` is later */
-    struct vclock stable; /* all members have applied these writes, and their concurrent writes are here */
-    struct buf found;     /* struct void_range */
+    int64_t latest_ms;     /* no `before_ms` is later */
+    struct vclock stable;  /* all members have applied these writes, and their concurrent writes are here */
+    struct buf found;      /* struct void_range */
+    struct sorted undated; /* ghosts that are concurrent with a delete. They have no clock, so they are judged when their value comes */
     struct merge_source {
         bool is_peer;                 /* false: stored data, or no merge. Its order says nothing about concurrency */
         const struct vclock *applied; /* by the sender of an answer; else NULL */

@@ -132,8 +132,10 @@ void remove_siblings(struct shard *shard, struct handle *handle, sibling_test *g
     struct listed_dots l = {.shard = shard};
     bool keeps_own = false;
     for (const struct sibling *s = e->siblings; s && s < e->siblings + e->sibling_count; s++) {
-        if (goes(shard, handle, s, arg)) buf_put(&l.dots, &s->dot, sizeof s->dot);
-        else keeps_own |= dot_is_own(s->dot, shard);
+        if (goes(shard, handle, s, arg))
+            buf_put(&l.dots, &s->dot, sizeof s->dot);
+        else
+            keeps_own |= dot_is_own(s->dot, shard);
     }
     if (l.dots.len && !keeps_own) {
         struct bytes name = handle->field ? field_name(handle->field) : (struct bytes){0};

@@ -71,6 +71,8 @@ struct hooks {
     /* Called before and after a key's evicted values are restored, which is not a client's write. */
     void (*refills)(struct shard *shard, uint64_t key_hash, bool begins);
     void (*needs_base)(struct shard *shard, uint64_t key_hash); /* a replayed patch needs this string, which may be spilled */
+    void (*needs_clocks)(struct shard *shard,
+                         uint64_t key_hash); /* a delete may have made the key's ghosts void, so they must be fetched */
     void (*misses_patch)(struct shard *shard, uint64_t key_hash, bool is_due); /* a patch's base or earlier deltas are missing */
     bool (*is_shed)(const struct shard *shard, uint64_t key_hash);             /* loading drops this key, so it blocks no delta */
     /* A write has removed ghosts. `kind` is that of one of their values; KIND_KEY: they were all expiries and notes. `was_due` is

@@ -51,7 +51,8 @@ static uint64_t fixed_bytes_max(uint64_t budget) { return budget / 4 * 3; }
 
 void budget_set(struct node *node, bool evicts) {
     atomic_store(&node->memory.unread_log_bytes_max, budget_bytes(node));
-    atomic_store(&node->memory.deletes_bytes_max, (load(&node->room.most) ? load(&node->room.most) / DELETES_PART : DELETES_BYTES) / node->shard_count + 1);
+    atomic_store(&node->memory.deletes_bytes_max,
+                 (load(&node->room.most) ? load(&node->room.most) / DELETES_PART : DELETES_BYTES) / node->shard_count + 1);
     atomic_store(&node->memory.revoked_bytes_max, evicts && load(&node->room.most) ? fixed_bytes_max(budget_bytes(node)) + 1 : 0);
 }
 

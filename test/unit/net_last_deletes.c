@@ -30,8 +30,13 @@ static void never_shows(struct client *who, const char *command, const char *wan
 
 static void an_older_string_does_not_outlive_a_delete(void **state) {
     (void)state;
-    static const char *const deletes[] = {"DEL k", "UNLINK k", "SET k new; DEL k", "SET k new; GETDEL k", "SET k new; EXPIRE k 0",
-                                          "SET k new; RENAME k other", "MULTI; DEL k; EXEC"};
+    static const char *const deletes[] = {"DEL k",
+                                          "UNLINK k",
+                                          "SET k new; DEL k",
+                                          "SET k new; GETDEL k",
+                                          "SET k new; EXPIRE k 0",
+                                          "SET k new; RENAME k other",
+                                          "MULTI; DEL k; EXEC"};
     for (size_t i = 0; i < sizeof deletes / sizeof *deletes; i++) {
         race(deletes[i], -40, i % 2 ? "SET k old" : "SET k old EX 600");
         never_shows(&a, "GET k", "nil");
@@ -57,14 +62,14 @@ static void a_string_within_the_margin_outlives_a_delete(void **state) {
 
 static void additions_outlive_a_later_delete(void **state) {
     (void)state;
-    race_in_partition("DEL n m p s l h z", -3000,
-                      "INCR n; SET m 5; INCR m; PFADD p x; SADD s x; RPUSH l x; HSET h f x; ZADD z 1 x");
+    race_in_partition("DEL n m p s l h z", -3000, "INCR n; SET m 5; INCR m; PFADD p x; SADD s x; RPUSH l x; HSET h f x; ZADD z 1 x");
     all_say("MGET n m; PFCOUNT p; EXISTS s l h z", "[1 6] :1 :4");
 }
 
 static void a_save_does_not_undo_a_logout(void **state) {
     (void)state;
-    static const char *const saves[] = {SAVES, "SET s user; EXPIRE s 600; HSET h user 7 seen 2", "APPEND s x; HSETEX h EX 99 FIELDS 1 seen 2",
+    static const char *const saves[] = {SAVES, "SET s user; EXPIRE s 600; HSET h user 7 seen 2",
+                                        "APPEND s x; HSETEX h EX 99 FIELDS 1 seen 2",
                                         "SET s user XX KEEPTTL; MULTI; HSET h seen 2; EXPIRE h 600; EXEC"};
     static const int gaps_ms[] = {-30, 1, 30};
     for (size_t i = 0; i < sizeof saves / sizeof *saves * 3; i++) {
@@ -267,8 +272,9 @@ static void nx_loses_to_an_earlier_value(void **state) {
 
 static void nx_wins_over_a_value_that_has_expired(void **state) {
     (void)state;
-    race_in_partition("SET k dead NX PX 500; SETNX l dead; PEXPIRE l 500; HSETEX h FNX PX 500 FIELDS 1 f dead; HSET g f dead; PEXPIRE g 500", 100,
-                      "SET k live NX EX 600; SET l live NX EX 600; HSETNX h f live; HSETEX g FNX EX 600 FIELDS 1 f live; EXPIRE g 600");
+    race_in_partition(
+        "SET k dead NX PX 500; SETNX l dead; PEXPIRE l 500; HSETEX h FNX PX 500 FIELDS 1 f dead; HSET g f dead; PEXPIRE g 500", 100,
+        "SET k live NX EX 600; SET l live NX EX 600; HSETNX h f live; HSETEX g FNX EX 600 FIELDS 1 f live; EXPIRE g 600");
     all_say("MGET k l; HGET h f; HGET g f", "[live live] live live");
 }
 
