@@ -107,8 +107,8 @@ def test_through_leaves():
 def test_a_delete_that_is_forwarded_to_another_group():
     with grouped("abb", "--threads", "1") as (_, (other, *owners)):
         price, later = key_in(1, 2, "price:"), key_in(1, 2, "later:")
-        assert other.get(price) is None
-        home, far = sorted(owners, key=lambda c: -c.info("stats")["keyspace_misses"])
+        assert other.delete(later) == 0
+        home, far = sorted(owners, key=lambda c: -c.info("everything")["groups_commands_served"])
         gossip(far, "PAUSE")
         far.set(price, "old")
         time.sleep(BEYOND_MARGIN_S)
