@@ -43,9 +43,9 @@ static const struct listeners listeners = {
                [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop, asks_unlinked},
                [MEMBER_HAS_ROOM] = {requests_serve, wants_serve},
                [MEMBER_CUT_OFF] = {pulls_forget, wants_drop, asks_unlinked},
-               [MEMBER_GOES] = {views_end, tokens_end, points_end, behind_end, pulls_end, receipts_end, holdings_end, digests_end},
+               [MEMBER_GOES] = {post_gaps_give_up, views_end, tokens_end, points_end, behind_end, pulls_end, receipts_end, holdings_end, digests_end},
                [MEMBER_MISSED] = {stable_missed}},
-    .starts_over = {stable_on_resync, expired_forget, pulls_forget_all, digests_on_resync, receipts_on_resync, holdings_on_resync, points_on_resync, tokens_on_resync, history_on_resync, retire_on_resync}};
+    .starts_over = {stable_on_resync, expired_forget, pulls_forget_all, digests_on_resync, receipts_on_resync, holdings_on_resync, points_on_resync, tokens_on_resync, history_on_resync, retire_on_resync, post_backlog_clear}};
 
 struct gossip *gossip_new(const struct gossip_config *config) {
     assert(config->shard_count > 0);
@@ -256,6 +256,8 @@ static int64_t do_what_is_due(struct gossip *g, enum gossip_event_kind event) {
     next = min_i64(next, fetches_tick(g));
     next = min_i64(next, key_names_tick(g));
     next = min_i64(next, outdated_tick(g));
+    post_backlog_tick(g);
+    next = min_i64(next, post_gaps_tick(g));
     post_marks_release(g);
     next = min_i64(next, tokens_tick(g));
     next = min_i64(next, transfers_tick(g));
@@ -367,6 +369,7 @@ bool gossip_urgent(struct gossip *g, struct bytes frame, struct now now) {
     if (taken && g->services->fill.runs) fill_tick(g), fetches_send(g);
     bool sooner = taken && min_i64(min_i64(relay_due(g), g->services->fetches.next_us), min_i64(g->replication->pulls.next_us, digests_due(g))) < g->pace.planned_us;
     sooner = sooner || (taken && g->replication->pulls.slices_us < g->pace.planned_us);
+    sooner = sooner || (taken && g->services->posts.gaps_us < g->pace.planned_us);
     sooner = sooner || (taken && fetch_answers_tick(g) < g->pace.planned_us);
     sooner = sooner || (taken && streams_tick(g) < g->pace.planned_us) || g->transfer.interrupted;
     pthread_mutex_unlock(&g->lock);

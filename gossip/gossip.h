@@ -131,6 +131,11 @@ struct gossip_config {
     bool (*write_copy)(void *self, const struct express_copy *copy, bool *wrote);
     /* A client of another node has published a message. It must not call gossip. */
     void (*posted)(void *self, const struct post *post);
+    /* Returns since when, in mono_us, this node has had subscribers; INT64_MAX: it has none. It must not call gossip. */
+    int64_t (*subscribed_us)(void *self);
+    /* Messages that another node has published up to `at_us` are lost, on the channel of `where`, or on any if that is NULL. Returns how
+     * many subscribers it has disconnected. It must not call gossip. */
+    uint64_t (*posts_lost)(void *self, const struct post *where, int64_t at_us);
     /* Returns how many subscribers a channel has on this node. It must not call gossip. */
     uint64_t (*subscribers)(void *self, bool sharded, struct bytes channel);
     /* Stores what this node tells of itself to those who look at the cluster (gossip_look), and returns how many numbers that are. Their meaning
@@ -251,9 +256,9 @@ void gossip_await(struct gossip *g, uint64_t key_hash, bool waits, int64_t now_u
  * Any thread, with any locks held. */
 int64_t gossip_turn_us(struct gossip *g, uint64_t key_hash, uint64_t self, uint64_t writer, int64_t now_us);
 
-/* Sends a message of a client to all other nodes (posts.c). It may be lost, as in Redis, but it never arrives twice or before an earlier
- * one of this node. ERR_TOO_LARGE: it is longer than GOSSIP_POST_BYTES_MAX. ERR_BUSY: it was dropped, because too many wait to be sent
- * already. Any thread, with any locks held. Needs gossip_flush, as writes do. */
+/* Sends a message of a client to all other nodes (posts.c). It never arrives twice or before an earlier one of this node. A node that
+ * misses it calls `posts_lost`, unless this node ends first. ERR_TOO_LARGE: it is longer than GOSSIP_POST_BYTES_MAX. ERR_BUSY: it is lost,
+ * because too many wait to be sent already. Any thread, with any locks held. Needs gossip_flush, as writes do. */
 enum status gossip_post(struct gossip *g, const struct post *post) MUST_CHECK;
 
 /* Asks other nodes for an evicted key. `fetched` is called when it is there, is lost, or cannot be had now. False: it could not be had a
@@ -515,6 +520,7 @@ enum status gossip_forget(struct gossip *g, uint64_t node) MUST_CHECK;
     X(posts_received, COUNTER, COUNT, "messages of PUBLISH received from peers")                                          \
     X(posts_timeouts, COUNTER, COUNT, "times that messages of PUBLISH were delivered before their client's earlier writes")     \
     X(posts_late, COUNTER, COUNT, "batches of PUBLISH messages dropped because they arrived late or again")                  \
+    X(posts_resent, COUNTER, COUNT, "batches of PUBLISH messages sent again, because a peer had missed them")             \
     X(deltas_sent, COUNTER, COUNT, "deltas sent: one for each shard in a batch of writes")                                \
     X(deltas_received, COUNTER, COUNT, "deltas received")                                                                 \
     X(deltas_gap, COUNTER, COUNT, "deltas not applied because earlier ones were missing; peers are asked for these")      \

@@ -52,7 +52,9 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(41, NAME, key_names_read_question, 0)                                                                                                \
     X(42, NAMED, key_names_read_answer, 0)                                                                                                 \
     X(43, INQUIRY, inquiry_read, 0)                                                                                                        \
-    X(44, RESPONSE, response_read, 0)
+    X(44, RESPONSE, response_read, 0)                                                                                                      \
+    X(45, HEARD, heard_read, 0)                                                                                                            \
+    X(46, REPOSTS, reposts_read, 0)
 
 #define X(number, name, reader, flags) MESSAGE_##name = (number),
 enum message_kind { MESSAGES(X) MESSAGE_KINDS };

@@ -289,11 +289,11 @@ struct before_stop_news before_stop_look(struct before_stop *p) {
     if (has_peers) news.unconfirmed = compare_shards(p, lacks);
     if (has_peers && ghosts_travel(g)) look_at_values(p, &news);
     for (uint32_t i = 0; i < g->member_count && !gossip_paused(g); i++) {
-        const struct member *m = g->members[i];
+        struct member *m = g->members[i];
         news.sending = news.sending || (m->up && member_is_heard(g, m) && transfer_queued(m));
         if (member_status_of(g, m) >= MEMBER_DOWN || m->replaced || g->own.leaving) continue;
         news.may_come = true;
-        news.lagging += m->up && (lacks[i] || news.unconfirmed);
+        news.lagging += m->up && (post_backlog_awaits(g, m) || lacks[i] || news.unconfirmed);
     }
     pthread_mutex_unlock(&g->lock);
     return news;

@@ -26,7 +26,7 @@ bool before_stop_has_heir(struct before_stop *p);
 
 struct before_stop_news {
     uint64_t unconfirmed; /* writes that no other member is known to have, with their values; 0 if there is no other member */
-    uint32_t lagging;     /* members that are connected and not down, and lack writes of this node, or unconfirmed ones */
+    uint32_t lagging;     /* members that are connected and not down, and lack writes or messages of this node, or unconfirmed writes */
     bool fetching;        /* a region with room has only ghosts of some writes of this node */
     bool may_come;        /* a member that is not down may still confirm something, if only on a new connection */
     bool unlimited;       /* a member is not known to evict, or to get ghosts */

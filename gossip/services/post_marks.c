@@ -14,6 +14,16 @@ void posted_item_write(struct wire_writer *w, const struct posted_item *item) {
     wire_bytes(w, item->text);
 }
 
+bool posted_item_read(struct wire_reader *r, struct posted_item *item) {
+    uint64_t kind = r->bad ? 0 : wire_read_u64(r);
+    if (!kind) return false;
+    item->kind = (enum posted_kind)kind;
+    item->channel = wire_read_bytes(r);
+    item->text = wire_read_bytes(r);
+    r->bad = r->bad || kind > POSTED_LAST_MARKS;
+    return !r->bad;
+}
+
 static void note_marked(struct gossip *g) {
     g->services->posts.marked_batch = g->services->posts.number;
     g->services->posts.marked_point = gossip_point(g);

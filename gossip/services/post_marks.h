@@ -19,11 +19,15 @@ struct posted_item {
     struct bytes channel, text;
 };
 void posted_item_write(struct wire_writer *w, const struct posted_item *item);
+bool posted_item_read(struct wire_reader *r, struct posted_item *item); /* false: the items have ended, or r->bad is set */
+static inline struct wire_reader posted_items_open(struct bytes items) {
+    return (struct wire_reader){.at = items.data, .end = items.data + items.len};
+}
 
 void post_marks_begin_batch(struct gossip *g, struct wire_writer *w);
 bool post_marks_write(struct gossip *g, struct wire_writer *w, struct bytes shards); /* false: a slow script has unsent writes */
 
-/* Delivers an item, or holds it. `previous` is the last batch that has arrived before this one. False: the item is malformed. */
+/* Delivers an item, or holds it. `previous` is the last batch that was delivered before this one. False: the item is malformed. */
 bool post_marks_take(struct gossip *g, const struct member *from, uint64_t previous, struct posted_item item);
 void post_marks_release(struct gossip *g); /* delivers the messages whose writes have arrived */
 void post_marks_free(struct gossip *g);

@@ -1,12 +1,12 @@
 /* Messages that clients publish (PUBLISH). Every node gets all of them, and passes them to its own subscribers.
  *
- *   POSTS := number of the batch, (kind, channel, text)* 0         1: PUBLISH, 2: SPUBLISH, 3: the text is tokens (post_order.h), 4 and 5: post_marks.h
+ * An item of POSTS is a message of PUBLISH (1) or SPUBLISH (2), tokens (3, post_order.h), or marks (4 and 5, post_marks.h).
  *
- * Clients put their messages into a queue. They leave with the next writes, in batches. Batches of a process are numbered, and a receiver
- * drops each one that is not newer than the last. So no message arrives twice, and those of one node stay in their order. A batch that is
- * lost is not sent again, since Redis promises no more either.
+ * Clients put their messages into a queue. They leave with the next writes, in numbered batches, which post_backlog.h sends again if
+ * they are lost.
  *
- * The queue is bounded. It grows while peers take no broadcasts (window.c), and when it is full, further messages are dropped.
+ * The queue is bounded. It grows while peers take no broadcasts (window.c), and when it is full, further messages are dropped. The next
+ * batch names their channels, so that the peers disconnect the subscribers.
  *
  * `posts.lock` guards the queue. */
 #include "core/locks.h"
@@ -14,7 +14,6 @@
 #include "gossip/services/post_order.h"
 #include "gossip/services/services.h"
 
-#define WAITING_BYTES_MAX (UINT64_C(16) << 20)
 #define BATCH_BYTES (UINT64_C(64) << 10)
 _Static_assert(BATCH_BYTES + GOSSIP_POST_BYTES_MAX < MESSAGE_FRAMES_MAX * (GOSSIP_FRAME_BYTES_MAX / 4 * 3), "a batch is at most this long");
 
@@ -40,21 +39,34 @@ static struct waiting_post *copy_of(const struct post *post) {
 void posts_init(struct gossip *g) {
     lock_init(&g->services->posts.lock, LOCK_POSTS);
     g->services->posts.end = &g->services->posts.first;
+    g->services->posts.backlog.origin = g->config.self.incarnation;
+    g->services->posts.gaps_us = INT64_MAX;
 }
 
+static void skip_unheard(struct gossip *g) {
+    atomic_bool *has_unheard = &g->services->posts.has_unheard;
+    if (atomic_load(has_unheard) && atomic_exchange(has_unheard, false)) post_backlog_skip(g);
+}
+
+/* An absent member may come back, and a starting node has yet to meet its members. */
 void posts_follow_members(struct gossip *g) {
     uint32_t first = 0;
+    skip_unheard(g);
     while (first < g->member_count && !posts_concern(g, g->members[first])) first++;
-    atomic_store_explicit(&g->services->posts.unheard, first == g->member_count, memory_order_relaxed);
+    bool is_alone = g->own.joined && first == g->known_count;
+    atomic_store_explicit(&g->services->posts.unheard, is_alone, memory_order_relaxed);
 }
 
 static enum status add(struct gossip *g, const struct post *post, enum posted_kind kind) {
     struct posts *p = &g->services->posts;
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
-    if (atomic_load_explicit(&p->unheard, memory_order_relaxed)) return STATUS_OK;
+    if (atomic_load_explicit(&p->unheard, memory_order_relaxed)) {
+        if (!atomic_load(&p->has_unheard)) atomic_store(&p->has_unheard, true);
+        return STATUS_OK;
+    }
     pthread_mutex_lock(&p->lock);
     size_t needed = kind == POSTED_MARKS ? 0 : weight(post); /* a message must not fit where its marks did not */
-    bool fits = !p->first || p->bytes + needed <= queues_limit(g->config.queues, QUEUE_PUBSUB, WAITING_BYTES_MAX);
+    bool fits = !p->first || p->bytes + needed <= queues_limit(g->config.queues, QUEUE_PUBSUB, POSTS_BYTES_MAX);
     if (fits) {
         *p->end = copy_of(post);
         (*p->end)->kind = kind;
@@ -62,6 +74,8 @@ static enum status add(struct gossip *g, const struct post *post, enum posted_ki
         p->bytes += weight(post);
         queues_count(g->config.queues, QUEUE_PUBSUB, &p->counted, p->bytes);
         atomic_store(&p->waiting, true);
+    } else if (kind < POSTED_TOKENS) {
+        lost_channels_note(&p->dropped, (enum loss_kind)kind, post->channel, &(struct post_batch){.number = 1});
     }
     pthread_mutex_unlock(&p->lock);
     if (!fits) return STATUS_ERR_BUSY;
@@ -114,9 +128,12 @@ static bool write_first(struct gossip *g, struct wire_writer *w) {
 /* Moves the first items of the queue into w, and counts its messages. False: the first one waits for a slow script. */
 static bool write_batch(struct gossip *g, struct wire_writer *w, uint64_t *count) {
     struct posts *p = &g->services->posts;
+    struct buf losses = {0};
     bool any = false;
+    skip_unheard(g);
     message_begin(g, w, MESSAGE_POSTS);
     wire_u64(w, ++p->number);
+    size_t items_at = w->body.len;
     post_marks_begin_batch(g, w);
     pthread_mutex_lock(&p->lock);
     for (; p->due_bytes && w->body.len < BATCH_BYTES && write_first(g, w); pop(p)) {
@@ -126,8 +143,15 @@ static bool write_batch(struct gossip *g, struct wire_writer *w, uint64_t *count
     }
     queues_count(g->config.queues, QUEUE_PUBSUB, &p->counted, p->bytes);
     atomic_store(&p->waiting, p->first != NULL);
+    if (any) {
+        lost_channels_pack(&p->dropped, 0, 0, 0, &losses);
+        p->dropped.count = 0;
+    }
     pthread_mutex_unlock(&p->lock);
     wire_u64(w, 0);
+    if (any) post_backlog_add(g, w, items_at, buf_bytes(&losses));
+    else p->number--;
+    buf_fini(&losses);
     return any;
 }
 
@@ -159,28 +183,9 @@ uint64_t posts_send(struct gossip *g) {
     return sent;
 }
 
-void posts_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct heard_posts *h = &from->services->posts;
-    uint64_t number = wire_read_u64(r), kind;
-    if (r->bad || !posts_concern(g, from)) return;
-    bool is_retired = replica_is_retired(g->config.replicas, from->replica); /* its record, with `h`, may have been dropped since */
-    if (is_retired || (h->incarnation == from->id.incarnation && number <= h->number)) {
-        g->stats.posts_late++;
-        return;
-    }
-    uint64_t previous = h->incarnation == from->id.incarnation ? h->number : 0;
-    *h = (struct heard_posts){from->id.incarnation, number};
-    while (!r->bad && (kind = wire_read_u64(r)) != 0) {
-        struct posted_item item = {.kind = (enum posted_kind)kind};
-        item.channel = wire_read_bytes(r);
-        item.text = wire_read_bytes(r);
-        r->bad = r->bad || kind > POSTED_LAST_MARKS || !post_marks_take(g, from, previous, item);
-        g->stats.posts_received += !r->bad && kind < POSTED_TOKENS;
-    }
-}
-
 void posts_free(struct gossip *g) {
     post_marks_free(g);
+    post_backlog_clear(g);
     while (g->services->posts.first) pop(&g->services->posts);
     pthread_mutex_destroy(&g->services->posts.lock);
 }

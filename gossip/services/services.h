@@ -4,13 +4,16 @@
 
 #include "gossip/replication/replication.h"
 #include "gossip/services/express.h"
+#include "gossip/services/post_backlog.h"
 #include "gossip/services/streams.h"
 #include "gossip/services/requests.h"
 
 struct member_services {
-    struct heard_posts { /* the member's last batch of published messages (posts.c) */
+    struct heard_batches posts;
+    struct confirmed_posts confirmed_posts;
+    struct heard_posts { /* the member's last announcement */
         uint64_t incarnation, number;
-    } posts, announcements[TOPICS];
+    } announcements[TOPICS];
     struct express_cursor express;
     struct wanted {       /* tokens.c */
         uint64_t point;   /* clients wait for a point after this one */
@@ -51,7 +54,8 @@ struct awaited {
 
 /* Messages that clients of this node have published, and that wait to be sent (posts.c). */
 struct posts {
-    atomic_bool unheard; /* there is no other member, so messages need not wait here */
+    atomic_bool unheard;     /* there is no other member, so messages need not wait here */
+    atomic_bool has_unheard; /* one was published meanwhile */
     pthread_mutex_t lock;
     struct waiting_post *first, **end;
     uint64_t bytes;                   /* the memory of the queued messages */
@@ -65,6 +69,11 @@ struct posts {
     uint64_t marked_batch, marked_point; /* for LAST_MARKS */
     struct held_posts *held;
     uint64_t held_bytes, held_counted;
+    /* post_backlog.h; guarded by the lock of gossip. */
+    struct post_backlog backlog;
+    struct batch_memory early;
+    int64_t gaps_us, noted_us;    /* when a gap is next asked for; when a loss was last logged */
+    struct lost_channels dropped; /* of messages that did not fit into the queue; guarded by `lock` */
 };
 
 /* Evicted values that clients want back (fetch.c). */
@@ -211,7 +220,6 @@ void posts_follow_members(struct gossip *g);
 void posts_init(struct gossip *g);
 void posts_before_writes(struct gossip *g); /* call before publish_dirty, and posts_send after it */
 uint64_t posts_send(struct gossip *g);      /* returns the number of messages */
-message_reader posts_read;
 void posts_free(struct gossip *g);
 
 /* fetch.c: gets evicted values back. */

@@ -78,7 +78,8 @@ struct host_ports {
     X(client_output_buffer_limit_disconnections, COUNTER, COUNT, "clients disconnected because they did not read their replies") \
     X(evicted_clients, COUNTER, COUNT, "clients disconnected because all clients together took too much memory")                 \
     X(replies_refused, COUNTER, COUNT, "replies that were replaced by an error, since they did not fit into maxmemory-clients")  \
-    X(pubsub_messages_dropped, COUNTER, COUNT, "messages of PUBLISH that other nodes did not get, since too many waited for them")  \
+    X(pubsub_messages_dropped, COUNTER, COUNT, "messages of PUBLISH that did not fit the queue for other nodes, and gaps in those from other nodes") \
+    X(pubsub_subscribers_closed, COUNTER, COUNT, "subscribers that were disconnected, since messages from another node were lost") \
     X(expired_keys, COUNTER, COUNT, "keys removed because their TTL had ended")
 
 #define TRAFFIC_SAMPLES 16u /* the last ones, from which rates are computed */

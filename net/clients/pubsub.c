@@ -35,6 +35,7 @@ struct subscription {
     uint64_t count;                           /* of the clients that it stands for */
     struct subscription *next, *prev;         /* of the topic */
     struct subscription *next_own, *prev_own; /* of the client; the latest is first */
+    int64_t since_us;
     _Atomic uint32_t waiting_bytes;           /* in the outbox; counted only with a filter */
     bool is_refused;                          /* by the filter; guarded by the lock */
 };
@@ -55,6 +56,8 @@ struct channels {
     struct host *host;
     pthread_mutex_t lock;
     struct table topics[SUBJECTS];
+    int64_t subscribed_us; /* since when there are topics; INT64_MAX: there are none */
+    struct post_listener listener;
     struct pubsub_observer observer;
     struct mem_account account;
 };
@@ -92,7 +95,19 @@ static bool hears(const struct subscriber *of, const struct keyspace_event *even
     return !of->is_cut && (!event || (of->filter.wants ? of->filter.wants(of->filter.arg, event) : event->is_chosen));
 }
 
-static bool admits(struct subscription *one, const char *kind, size_t len) {
+static const char *const KINDS[SUBJECTS] = {"message", "pmessage", "smessage"};
+
+/* Ends a subscription that has a filter. */
+static bool refuse(struct subscription *one, enum subject subject) {
+    size_t len;
+    if (one->is_refused) return false;
+    struct message *last = message_of(KINDS[subject], (struct bytes[]){name_of(one->topic)}, 1, &len);
+    outbox_send(one->session->outbox, last);
+    message_drop(last);
+    return one->is_refused = true;
+}
+
+static bool admits(struct subscription *one, enum subject subject, size_t len) {
     const struct message_filter *filter = &one->session->subscriber->filter;
     if (!filter->admits) return true;
     if (one->is_refused) return false;
@@ -100,22 +115,19 @@ static bool admits(struct subscription *one, const char *kind, size_t len) {
         one->waiting_bytes += (uint32_t)len;
         return true;
     }
-    struct message *last = message_of(kind, (struct bytes[]){name_of(one->topic)}, 1, &len);
-    outbox_send(one->session->outbox, last);
-    message_drop(last);
-    one->is_refused = true;
+    refuse(one, subject);
     return false;
 }
 
 /* `event` is NULL for a message of PUBLISH. */
 static uint64_t send_all(const struct topic *topic, enum subject subject, const struct post *post, const struct keyspace_event *event) {
     const struct bytes parts[] = {name_of(topic), post->channel, post->text};
-    const char *kind = subject == SUBJECT_PATTERN ? "pmessage" : post->sharded ? "smessage" : "message";
+    const char *kind = KINDS[subject];
     size_t len;
     struct message *m = subject == SUBJECT_PATTERN ? message_of(kind, parts, 3, &len) : message_of(kind, parts + 1, 2, &len);
     message_count(m, &topic->first->session->host->quota.bytes);
     for (struct subscription *one = topic->first; one; one = one->next)
-        if (hears(one->session->subscriber, event) && admits(one, kind, len)) outbox_send(one->session->outbox, m);
+        if (hears(one->session->subscriber, event) && admits(one, subject, len)) outbox_send(one->session->outbox, m);
     message_drop(m);
     return topic->count;
 }
@@ -186,9 +198,11 @@ bool pubsub_subscribe(struct session *s, enum subject subject, struct bytes name
     if (find_own(s, subject, name)) return false;
     if (!s->subscriber) s->subscriber = mem_zero(1, sizeof *s->subscriber);
     struct subscription *one = mem_alloc(sizeof *one), **latest = &s->subscriber->of[subject].latest;
+    int64_t now_us = node_now(s->host->node).mono_us;
     pthread_mutex_lock(&c->lock);
     struct topic *topic = find_or_add(c, subject, name);
-    *one = (struct subscription){.topic = topic, .session = s, .count = 1, .prev = topic->last, .next_own = *latest};
+    *one = (struct subscription){.topic = topic, .session = s, .count = 1, .prev = topic->last, .next_own = *latest, .since_us = now_us};
+    c->subscribed_us = min_i64(c->subscribed_us, now_us);
     *(topic->last ? &topic->last->next : &topic->first) = one;
     topic->last = one;
     topic->count++;
@@ -214,6 +228,8 @@ static void leave_topic(struct channels *c, enum subject subject, struct subscri
         table_remove(&c->topics[subject], topic->hash, topic, &c->account);
         mem_free(topic);
     }
+    if (!c->topics[SUBJECT_CHANNEL].count && !c->topics[SUBJECT_PATTERN].count && !c->topics[SUBJECT_SHARD_CHANNEL].count)
+        c->subscribed_us = INT64_MAX;
     pthread_mutex_unlock(&c->lock);
 }
 
@@ -295,6 +311,41 @@ bool pubsub_accepts(struct session *s, struct bytes message) {
     return find_own(s, subject, name_in(message)) != NULL;
 }
 
+/* ----------------------------------------------------------- lost messages */
+
+static int64_t subscribed_us(void *channels) {
+    struct channels *c = channels;
+    pthread_mutex_lock(&c->lock);
+    int64_t since_us = c->subscribed_us;
+    pthread_mutex_unlock(&c->lock);
+    return since_us;
+}
+
+/* Disconnects the clients that had subscribed at `at_us`. A leaf does that for its own. */
+static uint64_t cut_topic(struct topic *topic, enum subject subject, int64_t at_us) {
+    uint64_t count = 0;
+    for (struct subscription *one = topic ? topic->first : NULL; one; one = one->next)
+        if (one->since_us <= at_us && (one->session->subscriber->filter.admits ? refuse(one, subject) : cut(one->session))) count += one->count;
+    return count;
+}
+
+static uint64_t on_lost(void *channels, const struct post *where, int64_t at_us) {
+    struct channels *c = channels;
+    uint64_t count = 0;
+    pthread_mutex_lock(&c->lock);
+    for (enum subject subject = 0; subject < SUBJECTS; subject++) {
+        size_t at = 0;
+        if (where && where->sharded != (subject == SUBJECT_SHARD_CHANNEL)) continue;
+        if (where && subject != SUBJECT_PATTERN) count += cut_topic(find_topic(c, subject, where->channel), subject, at_us);
+        else for (struct topic *topic; (topic = table_next(&c->topics[subject], &at));)
+            if (!where || glob_match(name_of(topic), where->channel, false)) count += cut_topic(topic, subject, at_us);
+    }
+    pthread_mutex_unlock(&c->lock);
+    atomic_fetch_add(&c->host->pubsub_messages_dropped, count > 0);
+    atomic_fetch_add(&c->host->pubsub_subscribers_closed, count);
+    return count;
+}
+
 /* ------------------------------------------------------------------ leaves */
 
 void pubsub_observe(struct channels *c, struct pubsub_observer observer) {
@@ -303,15 +354,9 @@ void pubsub_observe(struct channels *c, struct pubsub_observer observer) {
     pthread_mutex_unlock(&c->lock);
 }
 
-static uint64_t cut_topic(const struct topic *topic) {
-    uint64_t count = 0;
-    for (const struct subscription *one = topic ? topic->first : NULL; one; one = one->next) count += cut(one->session);
-    return count;
-}
-
 uint64_t pubsub_disconnect(struct channels *c, enum subject subject, struct bytes name) {
     pthread_mutex_lock(&c->lock);
-    uint64_t count = cut_topic(find_topic(c, subject, name));
+    uint64_t count = cut_topic(find_topic(c, subject, name), subject, INT64_MAX);
     pthread_mutex_unlock(&c->lock);
     return count;
 }
@@ -321,8 +366,8 @@ uint64_t pubsub_disconnect_all(struct channels *c, bool (*is_spared)(enum subjec
     pthread_mutex_lock(&c->lock);
     for (enum subject subject = 0; subject < SUBJECTS; subject++) {
         size_t at = 0;
-        for (const struct topic *topic; (topic = table_next(&c->topics[subject], &at));)
-            if (!is_spared(subject, name_of(topic))) count += cut_topic(topic);
+        for (struct topic *topic; (topic = table_next(&c->topics[subject], &at));)
+            if (!is_spared(subject, name_of(topic))) count += cut_topic(topic, subject, INT64_MAX);
     }
     pthread_mutex_unlock(&c->lock);
     return count;
@@ -388,14 +433,14 @@ struct channels *channels_new(struct host *host) {
     struct channels *c = mem_zero(1, sizeof *c);
     c->host = host;
     lock_init(&c->lock, LOCK_PUBSUB);
-    node_hear_posts(host->node, on_posted, subscribers_of, c);
-    if (host->node->mesh) node_hear_posts(host->node->mesh, on_posted, subscribers_of, c);
+    c->subscribed_us = INT64_MAX;
+    c->listener = (struct post_listener){on_posted, subscribers_of, subscribed_us, on_lost, c};
+    node_hear_posts(host->node, &c->listener);
     return c;
 }
 
 void channels_free(struct channels *c) {
-    node_hear_posts(c->host->node, NULL, NULL, NULL);
-    if (c->host->node->mesh) node_hear_posts(c->host->node->mesh, NULL, NULL, NULL);
+    node_hear_posts(c->host->node, NULL);
     for (enum subject subject = 0; subject < SUBJECTS; subject++) {
         assert(!c->topics[subject].count);
         table_fini(&c->topics[subject], &c->account);

@@ -3,7 +3,8 @@
  *     PUBLISH on node A -> pubsub_publish -> subscribers on A
  *                                         -> gossip_post -> node B: its subscribers
  *
- * With groups, the node's own gossip takes a message to its group, and the mesh takes it to the others.
+ * With groups, the node's own gossip takes a message to its group, and the mesh takes it to the others. When gossip has lost
+ * a message for good, the clients that should have got it are disconnected.
  *
  * Messages reach the clients through their outboxes (outbox.h), so a slow client delays nobody, and is disconnected if too many wait.
  * They are in RESP2, and begin with '*'. For clients that speak RESP3, resp/client.c makes a '>' of it.

@@ -33,8 +33,8 @@ struct keyspace_event {
 /* Any thread calls these functions, with the lock of pub/sub held. */
 struct message_filter {
     bool (*wants)(void *arg, const struct keyspace_event *event);
-    /* Decides whether to queue a message of `len` bytes, whose subscription has `waiting_bytes` in the outbox. After a refusal, the
-     * subscription gets one last message, truncated after the subscription's name. */
+    /* Decides whether to queue a message of `len` bytes, whose subscription has `waiting_bytes` in the outbox. After a refusal, or
+     * a loss between nodes, the subscription gets one last message, truncated after the subscription's name. */
     bool (*admits)(void *arg, size_t len, size_t waiting_bytes);
     void *arg;
 };

@@ -52,7 +52,7 @@ void node_gossip_stats(struct node *node, struct gossip_stats *out) {
     ADD(parts_dropped), ADD(messages_malformed), ADD(outbox_dropped), ADD(members_refused);
     ADD(broadcasts_sent), ADD(broadcasts_lost), ADD(broadcasts_repeated), ADD(peers_left_out);
     ADD(bundles_sent), ADD(bundles_received), ADD(bundles_dropped);
-    ADD(posts_sent), ADD(posts_received), ADD(posts_late);
+    ADD(posts_sent), ADD(posts_received), ADD(posts_late), ADD(posts_resent);
 #undef ADD
 }
 

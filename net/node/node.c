@@ -38,14 +38,22 @@ static void told(void *self, uint32_t shard) {
     if (archive) archive_capture(archive, shard);
 }
 static void on_refused(void *self, bool refused) { atomic_store(&((struct node *)self)->refused, refused); }
+static const struct post_listener *listener_of(void *self) { return atomic_load(&((struct node *)self)->post_listener); }
 static void on_posted(void *self, const struct post *post) {
-    struct node *node = self;
-    void (*hear)(void *, const struct post *) = atomic_load(&node->posts.hear);
-    if (hear) hear(node->posts.arg, post);
+    const struct post_listener *l = listener_of(self);
+    if (l) l->posted(l->arg, post);
 }
 static uint64_t subscribers_of(void *self, bool sharded, struct bytes channel) {
-    struct node *node = self;
-    return atomic_load(&node->posts.hear) ? node->posts.subscribers(node->posts.arg, sharded, channel) : 0;
+    const struct post_listener *l = listener_of(self);
+    return l ? l->subscribers(l->arg, sharded, channel) : 0;
+}
+static int64_t subscribed_us(void *self) {
+    const struct post_listener *l = listener_of(self);
+    return l ? l->subscribed_us(l->arg) : INT64_MAX;
+}
+static uint64_t on_posts_lost(void *self, const struct post *where, int64_t at_us) {
+    const struct post_listener *l = listener_of(self);
+    return l ? l->lost(l->arg, where, at_us) : 0;
 }
 static size_t on_report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) {
     struct node *node = self;
@@ -194,11 +202,9 @@ static void keep_level(void *self, unsigned level) {
     if (node->archive) archive_raise(node->archive, level);
 }
 
-void node_hear_posts(struct node *node, void (*hear)(void *arg, const struct post *post),
-                     uint64_t (*subscribers)(void *arg, bool sharded, struct bytes channel), void *arg) {
-    if (hear) node->posts.arg = arg; /* these are set first, since gossip may call `hear` at once */
-    if (hear) node->posts.subscribers = subscribers;
-    atomic_store(&node->posts.hear, hear);
+void node_hear_posts(struct node *node, const struct post_listener *listener) {
+    atomic_store(&node->post_listener, listener);
+    if (node->mesh) atomic_store(&node->mesh->post_listener, listener);
 }
 
 void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
@@ -280,6 +286,8 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.refused = on_refused;
     gossip.posted = on_posted;
     gossip.subscribers = subscribers_of;
+    gossip.subscribed_us = subscribed_us;
+    gossip.posts_lost = on_posts_lost;
     gossip.report = on_report;
     gossip.answer = on_inquiry;
     gossip.is_durable = is_sure;

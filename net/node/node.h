@@ -84,11 +84,7 @@ struct node {
     atomic_bool logs;              /* it has a write-ahead log */
     struct keeper *_Atomic keeper; /* the disk log; NULL: there is none, or it is not open yet */
     struct archive *_Atomic archive; /* the object store; NULL: there is none, or it is not open yet */
-    struct {
-        void (*_Atomic hear)(void *arg, const struct post *post); /* NULL: nobody */
-        void *arg;
-        uint64_t (*subscribers)(void *arg, bool sharded, struct bytes channel);
-    } posts; /* messages that clients of other nodes publish, and how many clients of this node get those of a channel */
+    const struct post_listener *_Atomic post_listener; /* NULL: nobody */
     /* The scripts and libraries that all nodes know (clients/scripts.h) are a key in this shard. `changes` counts what gossip, the disk log and
      * the object store have changed there, and may be more. */
     struct {
@@ -135,10 +131,16 @@ struct node {
 
 struct node *node_new(const struct node_config *config);
 void node_free(struct node *node);
-/* Passes the messages that clients of other nodes publish to `hear`, which is called with the lock of gossip held. NULL ends that. No other
- * thread may run gossip_step while it ends. */
-void node_hear_posts(struct node *node, void (*hear)(void *arg, const struct post *post),
-                     uint64_t (*subscribers)(void *arg, bool sharded, struct bytes channel), void *arg);
+/* Gets the messages that clients of other nodes publish, in any group. The functions are those of struct gossip_config. */
+struct post_listener {
+    void (*posted)(void *arg, const struct post *post);
+    uint64_t (*subscribers)(void *arg, bool sharded, struct bytes channel);
+    int64_t (*subscribed_us)(void *arg);
+    uint64_t (*lost)(void *arg, const struct post *where, int64_t at_us);
+    void *arg;
+};
+/* NULL removes the listener. No other thread may run gossip_step meanwhile. */
+void node_hear_posts(struct node *node, const struct post_listener *listener);
 /* Connects the disk log: from now on it gets everything that is applied. `recovered`: it has loaded data into the shards. Call this
  * before the first step of gossip. NULL disconnects it. */
 void node_keep(struct node *node, struct keeper *keeper, bool recovered);

@@ -100,6 +100,19 @@ static void share_users(struct config *config) {
     assert(status == STATUS_OK);
 }
 
+static bool note_closed(void *client, uint64_t id) {
+    assert(id < 64);
+    ((struct client *)client)->closed |= UINT64_C(1) << id;
+    return true;
+}
+
+void client_hang_up(struct client *c, struct session **s, struct resp_client *resp) {
+    c->closed &= ~(UINT64_C(1) << (*s)->id);
+    resp_client_free(resp);
+    session_free(*s);
+    *s = NULL;
+}
+
 void client_up(struct run *r, uint32_t index) {
     struct client *c = &r->clients[index];
     if (c->session) return;
@@ -111,7 +124,7 @@ void client_up(struct run *r, uint32_t index) {
     if (swarm_deletes(&r->swarm) && swarm_limit(&r->swarm, index) && !r->is_over) limit(c->config, swarm_limit(&r->swarm, index), policy_of(r, index));
     if (r->swarm.users) share_users(c->config);
     voters_configure(r, index, c->config);
-    host_init(&c->host, world_node(r->world, index), c->config, NULL);
+    host_init(&c->host, world_node(r->world, index), c->config, &(struct host_ports){.kill = note_closed, .arg = c});
     accounts_follow_cluster(&c->host, true);
     if (r->swarm.revokes) make_deletes_final(c->config);
     if (r->swarm.travels) ask_peers(c);
@@ -121,9 +134,6 @@ void client_up(struct run *r, uint32_t index) {
     c->cacher = session_new(&c->worker, 3, "sim:4", "sim:2", true, &c->cache_reply);
     c->cacher->owner = c;
     c->cache_resp = resp_client_new(c->cacher);
-    c->listener = session_new(&c->worker, 4, "sim:5", "sim:2", true, &c->listener_reply);
-    c->listener->owner = c;
-    c->listener_resp = resp_client_new(c->listener);
     c->session_resp = resp_client_new(c->session);
     c->waiter_resp = resp_client_new(c->waiter);
 }
@@ -142,18 +152,14 @@ void client_hears(struct client *c) {
 
 static void client_free(struct client *c) {
     publisher_free(&c->publisher);
-    if (c->noticer) {
-        resp_client_free(c->noticer_resp);
-        session_free(c->noticer);
-        buf_fini(&c->noticer_reply);
-    }
+    if (c->noticer) client_hang_up(c, &c->noticer, c->noticer_resp);
+    if (c->listener) client_hang_up(c, &c->listener, c->listener_resp);
+    buf_fini(&c->noticer_reply);
     if (c->session) {
         resp_client_free(c->session_resp);
         resp_client_free(c->waiter_resp);
         resp_client_free(c->cache_resp);
-        resp_client_free(c->listener_resp);
         session_free(c->cacher);
-        session_free(c->listener);
         session_free(c->session);
         session_free(c->waiter);
         worker_fini(&c->worker);

@@ -80,6 +80,7 @@ static void read_key(void *arg) {
     struct client *c = &q->r->clients[q->index];
     char line[48];
     client_up(q->r, q->index);
+    if (client_is_closed(c, c->noticer)) client_hang_up(c, &c->noticer, c->noticer_resp);
     if (!c->noticer) {
         c->noticer = session_new(&c->worker, 5, "sim:6", "sim:2", true, &c->noticer_reply);
         c->noticer->owner = c;
@@ -106,7 +107,8 @@ static bool visit_reader(struct run *r, struct notices *n, uint32_t index, uint6
     struct gossip_stats stats;
     gossip_stats(world_node(r->world, index)->gossip, &stats);
     bool is_same = replica_id_compare(self, reader->self) == 0 && !excuse(EXCUSE_EVENTS_TIME_STEP, stats.time_steps != reader->time_steps);
-    if (!knows || !r->clients[index].noticer || !is_same) *reader = (struct reader){.self = self, .time_steps = stats.time_steps};
+    const struct client *c = &r->clients[index];
+    if (!knows || !c->noticer || client_is_closed(c, c->noticer) || !is_same) *reader = (struct reader){.self = self, .time_steps = stats.time_steps};
     return knows && world_enter(r->world, index, read_key, &(struct reading_now){r, reader, index, number});
 }
 

@@ -1,9 +1,10 @@
 /* Checks pub/sub.
  *
- * Each node publishes messages on one channel: "NODE LIFE NUMBER WRITE". LIFE says which process of the node it was, and NUMBER grows with each
- * message. Each node also has a subscriber. It must never get a message twice, or before an older one of the same process. What the node
- * published itself must have reached it when PUBLISH has replied. When all is well again, messages of one node reach all
- * subscribers. WRITE is the publisher's last write, which the subscriber's node must have, unless INFO shows a timeout. */
+ * Each node publishes messages on one channel: "NODE NUMBER PREVIOUS WRITE". NUMBER grows with each message of the run, and PREVIOUS is the
+ * last message of the same process. Each node also has a subscriber, which subscribes again when it is disconnected. It must get each
+ * message that was published after it subscribed, once and in order. Only the last messages of a process that has ended may be missing.
+ * What the node published itself must have reached it when PUBLISH has replied. When all is well again, nobody is disconnected.
+ * WRITE is the publisher's last write, which the subscriber's node must have, unless INFO shows a timeout. */
 #include <stdio.h>
 
 #include "sim/judges/run.h"
@@ -11,14 +12,15 @@
 void posts_hear(struct client *c, struct bytes message) {
     char text[64];
     unsigned node, write;
-    unsigned long long life, number;
+    unsigned long long number, previous;
     struct bytes rest = message;
     for (int i = 0; i < 3; i++) /* "message", the channel, the text */
         if (!next_text(&rest, text, sizeof text)) return;
-    if (sscanf(text, "%u %llu %llu %u", &node, &life, &number, &write) != 4 || node >= WORLD_NODES_MAX) return;
+    if (sscanf(text, "%u %llu %llu %u", &node, &number, &previous, &write) != 4 || node >= WORLD_NODES_MAX) return;
     struct heard_post *last = &c->heard[node];
-    if (life == last->life && number <= last->number) c->misheard = true;
-    *last = (struct heard_post){life, number, write};
+    if (number <= last->number) c->misheard = true;
+    if (previous > c->listens_after && previous != last->number) c->missed = previous;
+    *last = (struct heard_post){number, write};
     c->posts_heard++;
 }
 
@@ -44,10 +46,19 @@ static void listen(void *arg) {
     struct client *c = &l->r->clients[l->index];
     struct bytes query = bytes_str("SUBSCRIBE news\r\n");
     client_up(l->r, l->index);
-    c->listener_reply.len = 0;
-    if (!c->listens) resp_client_data(c->listener_resp, &query, &c->listener_reply);
-    c->listens = true;
     client_hears(c);
+    if (client_is_closed(c, c->listener)) {
+        client_hang_up(c, &c->listener, c->listener_resp);
+        l->r->counts.listeners_closed++;
+    }
+    if (!c->listener) {
+        c->listener = session_new(&c->worker, 4, "sim:5", "sim:2", true, &c->listener_reply);
+        c->listener->owner = c;
+        c->listener_resp = resp_client_new(c->listener);
+        c->listener_reply.len = 0;
+        c->listens_after = l->r->posted;
+        resp_client_data(c->listener_resp, &query, &c->listener_reply);
+    }
     for (struct heard_post *last = c->heard; last < c->heard + WORLD_NODES_MAX; last++) {
         if (last->write) judge_write(l->r, l->index, journal_at(last->write));
         last->write = 0;
@@ -60,6 +71,7 @@ static bool hear(struct run *r, uint32_t index) {
     if (!world_enter(r->world, index, listen, &(struct listening){r, index})) return false;
     r->counts.posts_heard += c->posts_heard - before;
     if (c->misheard) run_fail(r, index, "a subscriber got a message twice, or after a newer one");
+    if (c->missed) run_fail(r, index, "a subscriber has missed message %llu, and was not disconnected", (unsigned long long)c->missed);
     return true;
 }
 
@@ -71,38 +83,43 @@ static uint64_t publish(struct run *r, uint32_t index) {
     uint64_t life = node ? self_of(node).incarnation : 0;
     uint32_t write = r->clients[index].last_write;
     if (!node || !write || journal_at(write)->by.incarnation != life || gossip_level(node->gossip) < LEVEL_MESSAGE_ORDER) write = 0;
-    snprintf(text, sizeof text, "%u %llu %llu %u", index, (unsigned long long)life, (unsigned long long)number, write);
-    return client_ask(r, index, 3, (const char *[]){"PUBLISH", "news", text}).data[0] == ':' ? number : 0;
+    snprintf(text, sizeof text, "%u %llu %llu %u", index, (unsigned long long)number, (unsigned long long)r->clients[index].last_post, write);
+    if (client_ask(r, index, 3, (const char *[]){"PUBLISH", "news", text}).data[0] != ':') return 0;
+    return r->clients[index].last_post = number;
+}
+
+/* The last message of the publisher's current process, if the subscriber should have it and lacks it; else 0. */
+static uint64_t lacked(const struct run *r, uint32_t subscriber, uint32_t publisher) {
+    const struct client *c = &r->clients[subscriber];
+    uint64_t last = r->clients[publisher].last_post;
+    return c->listener && last > c->listens_after && last > c->heard[publisher].number ? last : 0;
 }
 
 void posts_act(struct run *r, uint32_t index) {
-    bool listened = r->clients[index].listens;
     uint64_t number = rng_percent(world_rng(r->world), 70) ? publish(r, index) : 0;
-    if (!hear(r, index) || !listened || !number || !r->clients[index].listens) return;
-    if (r->clients[index].heard[index].number != number) run_fail(r, index, "a subscriber of this node has not got message %llu", (unsigned long long)number);
-}
-
-/* Does each subscriber have a message of node 0 that is not older than this one? */
-static bool all_have(struct run *r, uint64_t number) {
-    bool all = true;
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) {
-        hear(r, i);
-        all = all && r->clients[i].heard[0].number >= number;
-    }
-    return all;
+    if (hear(r, index) && number && lacked(r, index, index)) run_fail(r, index, "a subscriber of this node has not got message %llu", (unsigned long long)number);
 }
 
 #define WAIT_US INT64_C(20000000)
 
+/* No later message shows a subscriber's node that it lacks the last one. */
+static void await_all(struct run *r) {
+    uint32_t nodes = world_node_count(r->world);
+    int64_t end = world_now_us(r->world) + WAIT_US;
+    for (uint32_t i = 0; i < nodes; i++)
+        for (uint32_t from = 0; from < nodes; from++)
+            while (!r->failed && hear(r, i) && lacked(r, i, from)) {
+                if (world_now_us(r->world) >= end)
+                    run_fail(r, i, "a subscriber never gets message %llu of n%u, and is not disconnected", (unsigned long long)lacked(r, i, from), from);
+                world_run(r->world, world_now_us(r->world) + 100000);
+            }
+}
+
 void posts_arrive(struct run *r) {
     if (!r->posted || r->failed) return;
-    for (uint32_t i = 0; i < world_node_count(r->world); i++) hear(r, i);
-    uint64_t first = r->posted + 1;
-    int64_t end = world_now_us(r->world) + WAIT_US;
-    while (!all_have(r, first) && !r->failed && world_now_us(r->world) < end) {
-        excuse(EXCUSE_MESSAGE_LOST, r->posted >= first);
-        publish(r, 0); /* again and again, since a lost message does not come again */
-        world_run(r->world, world_now_us(r->world) + 500000);
-    }
-    if (!r->failed && !all_have(r, first)) run_fail(r, 0, "its messages do not reach all subscribers");
+    await_all(r);
+    uint64_t closed = r->counts.listeners_closed;
+    for (uint32_t i = 0; i < world_node_count(r->world) && !r->failed; i++) publish(r, i);
+    await_all(r);
+    if (!r->failed && r->counts.listeners_closed > closed) run_fail(r, 0, "a subscriber is disconnected, although all is well");
 }

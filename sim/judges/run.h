@@ -60,6 +60,7 @@
     X(own_values, "values of other databases than 0 that were read there")                             \
     X(kept_keys, "keys of a database that were still there after others were flushed")                 \
     X(posts_heard, "messages of channels that subscribers got")                                        \
+    X(listeners_closed, "subscribers that were disconnected, since messages were lost")                \
     X(travels, "nodes that had all that a client had written and read elsewhere")                     \
     X(asked, "deleted keys that stayed so, although other nodes were asked")                           \
     X(jobs, "jobs that a consumer group delivered")                                                    \
@@ -101,9 +102,9 @@ struct run_counts {
 #undef X
 };
 
-/* The last message that a subscriber has got from a process of a node; see posts.c. */
+/* The last message that a subscriber has got from a node; see posts.c. */
 struct heard_post {
-    uint64_t life, number;
+    uint64_t number;
     uint32_t write; /* the last one of its client, until it is judged; 0: none */
 };
 
@@ -126,8 +127,10 @@ struct client {
     bool tracks;                                /* the cacher has sent CLIENT TRACKING */
     uint64_t told;                              /* messages that it got */
     struct buf listener_reply;
-    bool listens, misheard;                     /* the listener has subscribed; it got a message that it should not have got */
-    uint64_t posts_heard;
+    bool misheard;                              /* the listener got a message that it should not have got */
+    uint64_t listens_after, missed;             /* the last message before it subscribed; one that it has silently missed, or 0 */
+    uint64_t posts_heard, last_post;            /* last_post: the last message that this process has published */
+    uint64_t closed;                            /* a bit for the id of each session that the node has disconnected */
     uint32_t last_write;                        /* of `session`, by its number in the journal; 0: none */
     struct heard_post heard[WORLD_NODES_MAX];   /* by the node that published */
     struct session *noticer; /* see notices.c; NULL: none yet */
@@ -406,12 +409,14 @@ void stored_due(struct run *r, uint32_t index); /* the node begins to read the s
 void stored_checked(struct run *r, uint32_t index); /* the node is up: checks that it has what was stored */
 bool stored_is_here(const struct run *r, const struct node *node); /* the node has all that is known to be in the store */
 
+static inline bool client_is_closed(const struct client *c, const struct session *s) { return s && c->closed >> s->id & 1; }
+void client_hang_up(struct client *c, struct session **s, struct resp_client *resp); /* inside world_enter */
 void client_hears(struct client *c); /* passes the messages that wait to the cacher and the listener; inside world_enter */
 
 /* posts.c */
 void posts_act(struct run *r, uint32_t index);               /* publishes a message, and reads those that came */
 void posts_hear(struct client *c, struct bytes message);
-void posts_arrive(struct run *r);                            /* all faults are over: a message reaches all subscribers */
+void posts_arrive(struct run *r);                            /* all faults are over: subscribers have each message */
 
 /* cache.c */
 void cache_hears(struct client *c, struct bytes message);

@@ -20,7 +20,7 @@ enum right { EXISTS, LOGIN, PASSWORD_1, PASSWORD_2, GET, SET, PUBLISH, KEYS_A, K
 #define COMMANDS (BIT(GET) | BIT(SET) | BIT(PUBLISH))
 #define KEYS (BIT(KEYS_A) | BIT(KEYS_B))
 #define LIMIT "max-connections"
-#define CLIENT_ID 100U
+#define CLIENT_ID 60U
 
 static const char *const right_names[RIGHTS] = {"being there", "logging in", "the password one", "the password two", "GET",     "SET",
                                                 "PUBLISH",     "keys a:*",   "keys b:*",         "channels",         "no limit"};
@@ -72,7 +72,6 @@ struct connection {
     struct session *session;
     struct resp_client *resp;
     struct buf reply;
-    bool was_ended;
 };
 
 static bool logs_in(struct run *r, uint32_t index, struct connection *c, const char *name, const char *password) {
@@ -227,17 +226,12 @@ static void give_all(struct run *r, uint32_t index, const char *name) {
         world_run(r->world, world_now_us(r->world) + 100000); /* its write-ahead log has failed, and has not been tried again yet */
 }
 
-static bool note_end(void *connection, uint64_t id) {
-    ((struct connection *)connection)->was_ended |= id == CLIENT_ID;
-    return true;
-}
-
 /* The other nodes hear of the deletion and of the new user at once. */
 static void judge_connections(struct run *r, uint32_t at, const char *name, void (*settle)(struct run *r)) {
     uint32_t nodes = world_node_count(r->world);
     struct connection *connections = mem_zero(nodes, sizeof *connections);
     for (uint32_t i = 0; i < nodes; i++) {
-        r->clients[i].host.ports = (struct host_ports){.kill = note_end, .arg = &connections[i]};
+        r->clients[i].closed &= ~(UINT64_C(1) << CLIENT_ID);
         if (!logs_in(r, i, &connections[i], name, "one")) run_fail(r, i, "the user %s cannot log in", name);
     }
     client_ask(r, at, 3, (const char *[]){"ACL", "DELUSER", name});
@@ -245,8 +239,7 @@ static void judge_connections(struct run *r, uint32_t at, const char *name, void
     settle(r);
     for (uint32_t i = 0; i < nodes; i++) {
         users_tick(r, i);
-        if (!connections[i].was_ended) run_fail(r, i, "a connection of the deleted user %s goes on", name);
-        r->clients[i].host.ports = (struct host_ports){0};
+        if (!(r->clients[i].closed >> CLIENT_ID & 1)) run_fail(r, i, "a connection of the deleted user %s goes on", name);
         hang_up(&connections[i]);
     }
     mem_free(connections);

@@ -10,7 +10,6 @@
     X(RESET_AFTER_DATA_LOSS)                                                                                                               \
     X(MISCONF_WROTE)                                                                                                                       \
     X(MESSAGE_BEFORE_WRITE)                                                                                                                \
-    X(MESSAGE_LOST)                                                                                                                        \
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \
     X(LOG_DISCARDED)                                                                                                                       \

@@ -173,6 +173,18 @@ static void put_posts(struct rumour *r) {
         wire_bytes(&r->w, bytes_of("text", input_below(r->in, 5)));
     }
     put(r, 0);
+    if (some(r)) wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 8))), put_number(r), put_number(r), put_number(r);
+}
+
+static void put_reposts(struct rumour *r) {
+    put_number(r), put_number(r);
+    wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 8)));
+    for (unsigned count = some(r); count > 0; count--) {
+        put_number(r);
+        wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 16)));
+        wire_bytes(&r->w, input_bytes(r->in, input_below(r->in, 8)));
+    }
+    put(r, 0);
 }
 
 static void put_fetch(struct rumour *r, bool answer) {
@@ -398,6 +410,8 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_UNSENT: put(&r, some(&r)), put_number(&r); break;
     case MESSAGE_INQUIRY:
     case MESSAGE_RESPONSE: put_number(&r), wire_bytes(&r.w, input_bytes(in, input_below(in, 32))); break;
+    case MESSAGE_HEARD: put_number(&r), put_number(&r), put_number(&r), put_number(&r); break;
+    case MESSAGE_REPOSTS: put_reposts(&r); break;
     case MESSAGE_KINDS: break;
     }
     wire_finish(&r.w, out);

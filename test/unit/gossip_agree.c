@@ -1239,7 +1239,7 @@ static void a_message_waits_for_a_lost_write_unless_its_node_is_unreachable(void
             cut = lost == NODE && ms > 30;
             run(&a, &b, 1);
         }
-        has_posts(&b, "c:1 ");
+        has_posts(&b, lost == MARKS ? "c:lost c:1 " : "c:1 ");
         gossip_stats(b.gossip, &stats);
         assert_int_equal(has(&b, 1, "k"), lost != NODE);
         assert_int_equal(stats.posts_timeouts, lost == NODE);
@@ -1248,7 +1248,6 @@ static void a_message_waits_for_a_lost_write_unless_its_node_is_unreachable(void
     }
 }
 
-/* Late ones are dropped. */
 static void messages_of_clients_keep_their_order(void **state) {
     (void)state;
     static struct side a, b;
@@ -1261,7 +1260,7 @@ static void messages_of_clients_keep_their_order(void **state) {
         assert_int_equal(post(&a, false, bytes_str(text)), STATUS_OK);
         run(&a, &b, 3);
     }
-    run(&a, &b, 100);
+    run(&a, &b, 2000);
     int last = 0, count = 0;
     buf_put_byte(&b.posts, 0);
     for (char *at = (char *)b.posts.data; (at = strstr(at, "c:")); count++) {
@@ -1269,7 +1268,7 @@ static void messages_of_clients_keep_their_order(void **state) {
         assert_true(number > last);
         last = number;
     }
-    assert_in_range(count, 50, 199);
+    assert_int_equal(count, 200);
     stop(&a);
     stop(&b);
 }

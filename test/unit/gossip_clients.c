@@ -207,7 +207,7 @@ static void messages_leave_in_numbered_batches_of_about_64_kb(void **state) {
     assert_int_equal(post(false, "", 2), STATUS_OK);
     assert_int_equal(post(false, "c", 0), STATUS_OK);
     gossip_flush(g);
-    expect("all: posts 1 1 'a #40000 2 'b #40000 0; all: posts 2 1 ' 'vv 1 'c ' 0");
+    expect("all: posts 1 1 'a #40000 2 'b #40000 0 ' 1 100000000 1; all: posts 2 1 ' 'vv 1 'c ' 0 ' 1 100000000 2");
     set_link("n1", false);
     assert_int_equal(post(false, "lost", 1), STATUS_OK);
     run(200);
@@ -240,9 +240,9 @@ static void messages_wait_until_a_peer_confirms_earlier_ones(void **state) {
     assert_int_equal(post(false, "a", 70000), STATUS_OK);
     assert_int_equal(post(false, "b", 1), STATUS_OK);
     tick();
-    expect("all: posts 1 1 'a #70000 0");
+    expect("all: posts 1 1 'a #70000 0 ' 1 100000000 1; n1: posts 0 0 ' 1 100000000 1");
     say(1, MESSAGE_TAKEN, "200");
-    expect("all: posts 2 1 'b 'v 0");
+    expect("all: posts 2 1 'b 'v 0 ' 1 100000000 2");
 }
 
 static void only_batches_that_are_newer_than_all_before_reach_subscribers(void **state) {
@@ -250,7 +250,7 @@ static void only_batches_that_are_newer_than_all_before_reach_subscribers(void *
     config.posted = on_posted;
     start_with(1);
     watch(CALLS);
-    say(1, MESSAGE_POSTS, "3 1 'a 'x 2 'b 'y 0");
+    say(1, MESSAGE_POSTS, "3 1 'a 'x 2 'b 'y 0"); /* without further fields, as from release 0.5.0, which repeats no batch */
     say(1, MESSAGE_POSTS, "3 1 'a 'again 0");
     say(1, MESSAGE_POSTS, "2 1 'a 'late 0");
     say_malformed(1, MESSAGE_POSTS, "'x");

@@ -120,6 +120,8 @@ STORY(published_messages_take_half_of_the_budget) {
     for (int i = 0; i < 7; i++)
         assert_int_equal(gossip_post(g, &(struct post){.text = bytes_of(text, sizeof text)}), i < 6 ? STATUS_OK : STATUS_ERR_BUSY);
     assert_int_equal(queues.bytes[QUEUE_PUBSUB], 6 * MB - QUEUE_STEP_BYTES);
+    assert_in_range(counted(QUEUE_PUBSUB), 5 * MB, 6 * MB); /* they are sent, and kept until the peer confirms them */
+    says('a', HEARD, "%d 6 0 0", (int)g->config.self.incarnation);
     assert_int_equal(counted(QUEUE_PUBSUB), 0);
 }
 

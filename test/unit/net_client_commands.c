@@ -332,7 +332,7 @@ static void shards_tell_of_changes_only_while_someone_listens(void **state) {
     buf_put_byte(&out, 0);
     expect("without a host", (char *)out.data, ":1\r\n:1\r\n$-1\r\n-ERR this command needs a connection\r\n");
     buf_fini(&out);
-    assert_true(!p->node->posts.hear);
+    assert_true(!p->node->post_listener);
     host_init(&p->host, p->node, p->config, NULL);
     worker_init(&p->worker, &p->host);
 }

@@ -120,7 +120,7 @@ static void messages_of_other_nodes_arrive(void **state) {
     assert_true(send(&a, "SUBSCRIBE a\r\n"));
     a.out.len = 0;
     struct post post = {false, bytes_str("a"), bytes_str("9")};
-    p->node->posts.hear(p->node->posts.arg, &post);
+    p->node->post_listener->posted(p->node->post_listener->arg, &post);
     is_told(p, &a, MESSAGE("9"));
 }
 

@@ -73,9 +73,9 @@ static void cmd_sunsubscribe(struct call *call) { unsubscribe(call, SUBJECT_SHAR
  * That of a request from another group does too, since only the client's node knows the client's earlier writes. */
 static enum status hold_post(const struct session *s, const struct post *post, uint64_t *receivers) {
     if (post->channel.len + post->text.len > GOSSIP_POST_BYTES_MAX) return STATUS_ERR_TOO_LARGE;
+    if (!s->host->front && session_remote(s)->posts.len >= HELD_BYTES_MAX) return STATUS_ERR_LIMIT;
     remote_note_message(s);
-    if (s->host->front || session_remote(s)->posts.len < HELD_BYTES_MAX) post_pack(&session_remote(s)->posts, post);
-    else atomic_fetch_add(&s->host->pubsub_messages_dropped, 1);
+    post_pack(&session_remote(s)->posts, post);
     *receivers = pubsub_subscribers(host_front(s->host)->channels, post->sharded ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL, post->channel);
     return STATUS_OK;
 }
@@ -85,8 +85,11 @@ static void publish(struct call *call, bool to_shard) {
     struct post post = {to_shard, call->argv[1], call->argv[2]};
     uint64_t receivers;
     bool is_nested = call->in_script || call->in_transaction;
-    if ((session_remote(s) ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, s, is_nested, &receivers)) == STATUS_OK)
+    enum status status = session_remote(s) ? hold_post(s, &post, &receivers) : pubsub_publish(s->host, &post, s, is_nested, &receivers);
+    if (status == STATUS_OK)
         resp_integer(call->out, (int64_t)receivers);
+    else if (status == STATUS_ERR_LIMIT)
+        resp_error(call->out, "ERR a forwarded transaction or script may publish at most 16 MB: publish the rest in another one");
     else
         resp_error(call->out, "ERR channel and message are longer than 4 MB, which is the most that nodes send to each other");
 }

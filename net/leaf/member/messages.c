@@ -274,7 +274,7 @@ static void take_post(struct listener *l, struct bytes message) {
     enum subject subject = kind == 'p' ? SUBJECT_PATTERN : kind == 's' ? SUBJECT_SHARD_CHANNEL : SUBJECT_CHANNEL;
     struct bytes name = reply_take_text(&message);
     if (!message.len) {
-        if (is_subscribed) end_subscription(l, subject, name, "its messages come faster than the member passes them on");
+        if (is_subscribed) end_subscription(l, subject, name, "the member has lost some of its messages, or they come too fast");
         return;
     }
     l->outbox_bytes -= len;
