@@ -65,10 +65,9 @@ static void limit_to_now(const struct node *node, _Atomic int64_t *time_ms) {
 void last_invalidation_tick(struct node *node, bool serves, bool has_leaves) {
     struct cache_keys *c = &node->cache_keys;
     if (!c->serves || !serves) c->serves = serves && gossip_has_synced(node->gossip);
-    if (has_leaves)
-        c->sets_read_ms = INT64_MAX;
-    else
-        limit_to_now(node, &c->sets_read_ms);
+    /* A leaf answers misses and reads of sets from its copies, at times that this node does not know. */
+    if (c->drops_all_late && !has_leaves && !node->mesh) last_invalidation_note(node, node_now(node).wall_ms);
+    c->drops_all_late = has_leaves || node->mesh;
     limit_to_now(node, &node->last_invalidation.own_ms);
     limit_to_now(node, &c->invalidated_ms);
     limit_to_now(node, &c->behind_ms);

@@ -5,8 +5,9 @@ import time
 
 import pytest
 from groups import PATIENT, add, grouped, key_in, plan, settle
-from leaves import Leaf, members
+from leaves import Leaf, connect, members
 from pymemcache.client.base import Client as Memcached
+from rest import Rest, serving
 from servers import agree, connected, freeze, until
 from test_health import expect
 from test_http import Web
@@ -41,7 +42,7 @@ def fills_go(*clients):
         until(lambda c=c: c.exists("cart") and not c.exists(*KEYS))
 
 
-@pytest.mark.parametrize("command", [("DEL", *KEYS), ("SMEMBERS", "c:tag"), ("FLUSHALL",)], ids=lambda command: command[0])
+@pytest.mark.parametrize("command", [("DEL", *KEYS), ("GET", KEYS[0]), ("SMEMBERS", "c:tag"), ("FLUSHALL",)], ids=lambda command: command[0])
 def test_an_invalidation_survives_a_crash_in_the_partition(command):
     with members(2, *RULE, *LOG) as cluster:
         home, far = cluster.clients
@@ -107,11 +108,11 @@ def test_fills_that_arrive_without_names_from_an_ssd(tmp_path, kind):
         fills_go(far, home)
 
 
-@pytest.mark.parametrize("command", [("DEL", *KEYS), ("SMEMBERS", "c:tag")], ids=lambda command: command[0])
+@pytest.mark.parametrize("command", [("DEL", *KEYS), ("GET", KEYS[0]), ("SMEMBERS", "c:tag")], ids=lambda command: command[0])
 def test_through_leaves(command):
     with members(2, *RULE) as cluster, Leaf(cluster.ports[:1]) as home, Leaf(cluster.ports[1:]) as far:
         connected(cluster.clients)
-        home.client.smembers("c:tag")  # the next one is answered from the leaf's copy
+        home.client.smembers("c:tag"), home.client.get(KEYS[0])  # the next ones are answered from the leaf's copies
         gossip(cluster.clients[1], "PAUSE")
         for key in KEYS + ["cart"]:
             far.client.pipeline().set(key, OLD).sadd("c:tag", key).execute()
@@ -159,6 +160,25 @@ def test_an_empty_member_of_a_group_that_serves_before_its_initial_sync_deletes_
         gossip(clients[0], "RESUME")
         agree(clients)
         assert [c.exists(*KEYS) for c in clients] == [len(KEYS)] * 2
+
+
+@pytest.mark.parametrize("command", ["get", "gets", "touch", "replace"])
+def test_a_miss_of_a_memcached_client_is_an_invalidation(command):
+    with members(2, *RULE, memcached=True) as cluster:
+        cut_off_and_fill(cluster.clients)
+        home = Memcached(("127.0.0.1", cluster.memcached[0]), default_noreply=False)
+        getattr(home, command)(KEYS[0], *{"touch": [60], "replace": ["invalid"]}.get(command, []))
+        gossip(cluster.clients[1], "RESUME")
+        fills_go(*cluster.clients)
+
+
+def test_a_miss_over_http_is_an_invalidation():
+    with serving(2, *RULE) as cluster:
+        clients = [connect(port) for port in cluster.ports]
+        cut_off_and_fill(clients)
+        assert Rest(cluster.rest[0])("GET", KEYS[0]) is None
+        gossip(clients[1], "RESUME")
+        fills_go(*clients)
 
 
 def test_memcached_add_and_delete():

@@ -16,6 +16,14 @@ static void in_partition(const char *far, const char *home) {
 static void each_way_to_invalidate_takes_an_unseen_fill(void **state) {
     (void)state;
     static const char *const ways[] = {"DEL c:k",
+                                       "GET c:k",
+                                       "MGET other c:k",
+                                       "EXISTS c:k",
+                                       "TTL c:k",
+                                       "GETEX c:k EX 60",
+                                       "EXPIRE c:k 60",
+                                       "SET c:k invalid XX",
+                                       "MULTI; GET c:k; EXEC",
                                        "UNLINK other c:k",
                                        "GETDEL c:k",
                                        "EXPIRE c:k 0",
@@ -43,11 +51,31 @@ static void each_way_to_invalidate_takes_an_unseen_fill(void **state) {
     }
 }
 
+static void a_hash_may_lack_a_late_field(void **state) {
+    (void)state;
+    talk(&a, "HSET c:h old v", ":1");
+    pass_ms(3000);
+    in_partition("HSET c:h f old", "HGET c:h f");
+    all_say("HGET c:h f", "nil");
+}
+
 static void other_commands_take_no_late_fill(void **state) {
     (void)state;
-    in_partition("SET c:k old", "GET c:k; HGETALL c:h; SET c:other v; EXPIRE c:other 60; SADD c:tag c:other; INCR c:n; DEL cart c:lock; "
-                                "SMEMBERS friends; KEYS cart*; SCAN 0 MATCH cart*; EVAL \"return redis.call('DEL', 'cart')\" 0");
+    in_partition("SET c:k old", "SET c:other v; GET c:other; EXPIRE c:other 60; SADD c:tag c:other; INCR c:n; GET cart; DEL cart c:lock; "
+                                "HGETALL user; SMEMBERS friends; KEYS cart*; SCAN 0 MATCH cart*; "
+                                "EVAL \"return redis.call('DEL', 'cart') .. redis.call('GET', 'c:other')\" 0");
     all_say("MGET c:k c:other", "[old v]");
+}
+
+static void misses_cause_ten_writes_in_a_second(void **state) {
+    (void)state;
+    const struct shard *shard = p->node->shards[p->node->last_invalidation.shard];
+    uint64_t before = shard_own(shard);
+    for (int ms = 0; ms < 1000; ms++, pass_ms(1)) {
+        talk(&a, text_of("GET c:%d", ms), "nil");
+        last_invalidation_save(p->node);
+    }
+    assert_in_range(shard_own(shard) - before, 1, 10);
 }
 
 static void only_strings_and_hashes_under_the_rule_are_deleted(void **state) {
@@ -154,6 +182,19 @@ static void a_full_node_fetches_a_ghost_to_judge_it(void **state) {
     assert_int_equal(p->node->memory.ghosts, 1);
 }
 
+static void an_evicted_entry_does_not_come_back_after_a_miss(void **state) {
+    (void)state;
+    talk(&a, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru evicted-reads-ms 20", "+OK");
+    talk(&d, "MSET c:k old c:unread old cart old", "+OK");
+    pass_ms(3000);
+    evict_all();
+    is_cut = true;
+    replies_within(25, "MGET c:k cart", "[nil nil]");
+    is_cut = false;
+    pass_ms(4000);
+    talk(&d, "MGET c:k c:unread cart", "[nil old old]");
+}
+
 static void an_evicted_tag_is_never_taken_for_empty(void **state) {
     (void)state;
     talk(&a, "CONFIG SET maxmemory 1gb maxmemory-policy allkeys-lru evicted-reads-ms 20", "+OK");
@@ -179,7 +220,9 @@ static void the_rule_changes_at_run_time(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         FAR(each_way_to_invalidate_takes_an_unseen_fill, RULES),
+        FAR(a_hash_may_lack_a_late_field, RULES),
         FAR(other_commands_take_no_late_fill, RULES),
+        FAR(misses_cause_ten_writes_in_a_second, RULES),
         FAR(only_strings_and_hashes_under_the_rule_are_deleted, RULES),
         FAR(the_node_that_invalidated_never_shows_the_fill, RULES),
         FAR(fills_of_the_side_that_invalidates_stay, RULES),
@@ -190,6 +233,7 @@ int main(void) {
         FAR(a_hot_key_that_all_regions_fill_stays, RULES),
         FAR(a_value_that_was_evicted_is_not_late, RULES),
         FAR(a_full_node_fetches_a_ghost_to_judge_it, RULES),
+        FAR(an_evicted_entry_does_not_come_back_after_a_miss, RULES),
         FAR(an_evicted_tag_is_never_taken_for_empty, RULES),
         FAR(the_rule_changes_at_run_time, ""),
     };

@@ -166,12 +166,13 @@ static inline void replies_within(int ms, const char *command, const char *want)
 static inline void all_say(const char *commands, const char *want) {
     struct client *const all[NODES] = {&a, &d, &e};
     pass_ms(4000);
+    for (int node = 0; node < NODES; node++) /* first, since a miss of a cache key may write */
+        assert_int_equal(gossip_digest(sites[node].place->node->gossip, -1), gossip_digest(p->node->gossip, -1));
     for (int node = 0; node < NODES; node++) {
         atomic_bool *asks = &sites[node].place->node->asks;
         bool asked = atomic_exchange(asks, false);
         talk(all[node], commands, want);
         atomic_store(asks, asked);
-        assert_int_equal(gossip_digest(sites[node].place->node->gossip, -1), gossip_digest(p->node->gossip, -1));
     }
 }
 

@@ -10,7 +10,7 @@
 #include "sim/world/bandwidth.h"
 
 enum { REGIONS = 3, ROWS = 600, ROWS_A_TAG = 3, LATE_MS = 1000, STEP_US = 20000, TICK_US = 100000, PAGE_BYTES = 5000 };
-enum style { BY_DEL, BY_TAG, BY_PATTERN, BY_FLUSH, STYLES };
+enum style { BY_DEL, BY_TAG, BY_PATTERN, BY_FLUSH, IF_FOUND, STYLES };
 enum fault { CALM, ROLLING_RESTART, PARTITION, CRASH_IN_PARTITION, CUTS, FREEZES, CRASHES, FAULTS };
 
 static struct run {
@@ -141,10 +141,16 @@ static bool delete_listed(unsigned node, const char *reply) {
     return true;
 }
 
+static bool delete_if_found(unsigned node, unsigned row) {
+    int64_t filled_ms = read_row(node, row);
+    return !filled_ms || (filled_ms > 0 && TRY(node, "DEL", KEY(row)));
+}
+
 static void change(unsigned node, unsigned row) {
     int64_t now_ms = world_time_ms(world);
-    unsigned count = run.style == BY_DEL ? 1 : run.style == BY_FLUSH ? ROWS : ROWS_A_TAG;
+    unsigned count = run.style == BY_DEL || run.style == IF_FOUND ? 1 : run.style == BY_FLUSH ? ROWS : ROWS_A_TAG;
     bool is_done = run.style == BY_DEL       ? TRY(node, "DEL", KEY(row)) != NULL
+                   : run.style == IF_FOUND   ? delete_if_found(node, row)
                    : run.style == BY_TAG     ? delete_listed(node, TRY(node, "SMEMBERS", TAG(row)))
                    : run.style == BY_PATTERN ? delete_listed(node, TRY(node, "KEYS", name_of("c:%u:*", row).text))
                                              : !draw(30) && TRY(node, draw(2) ? "FLUSHDB" : "FLUSHALL");

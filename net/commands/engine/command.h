@@ -171,7 +171,7 @@ enum removes {
     REMOVES_BY_OPTION,  /* argument 2 may be EX, PX, EXAT or PXAT */
 };
 /* How a command may invalidate cache keys (invalidating.h). Unless a row names it, it follows from the other fields. */
-enum invalidates { INVALIDATES_NOTHING, INVALIDATES_IF_REMOVES, INVALIDATES_BY_SET, INVALIDATES_BY_PATTERN, INVALIDATES_ALL };
+enum invalidates { INVALIDATES_NOTHING, INVALIDATES_IF_REMOVES, INVALIDATES_BY_HASH, INVALIDATES_BY_SET, INVALIDATES_BY_PATTERN, INVALIDATES_ALL };
 
 struct attached;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */

@@ -127,6 +127,7 @@ static void pin(struct node *node, struct awaited_values *v, uint64_t hash) {
 struct missing {
     bool strict;             /* a strict call lacks a value */
     bool coming, coming_strict;
+    bool misses;             /* a plain read lacks one */
     struct sorted replaced;  /* keys that an earlier call of the transaction replaces as a whole */
     struct mem_account account;
     struct awaited_values *pins; /* if not NULL, the keys are pinned and nothing else is done */
@@ -163,6 +164,7 @@ static void look_at_key(const struct call *call, const struct key_use *use, stru
     if (lack == LACKS_NOTHING) coming = fetches_expired(call, use, index, ref.hash);
     if (locks) node_unlock(call->node, index);
     m->strict = m->strict || (strict && lack == LACKS_VALUE);
+    m->misses = m->misses || (!strict && lack == LACKS_VALUE);
     m->coming = m->coming || coming;
     m->coming_strict = m->coming_strict || (coming && strict);
 }
@@ -191,6 +193,18 @@ static struct awaited_values *park(struct call *call, bool strict) {
     return v;
 }
 
+/* The miss may be all of an invalidation (invalidating.h), so the value of a cache key must not come back after it. */
+static void drop_missed_entries(const struct call *call) {
+    const struct description *d = call_description(call);
+    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
+        if (!invalidating_covers(call, call->argv[use->at])) continue;
+        struct place place = use_locate(call, use);
+        if (lack_of(call, use_need(use), place.shard, place.ref) != LACKS_VALUE || partial_is_enough(call, use)) continue;
+        shard_drop_entry(place.shard, place.ref.hash, call->now_ms);
+        shard_remove_void(place.shard, call->now_ms, gossip_removes_expired(call->node->gossip));
+    }
+}
+
 static enum verdict await(struct call *waiter, const struct call *calls, size_t count) {
     struct missing m = {0};
     look_at_calls(calls, count, &m);
@@ -202,6 +216,7 @@ static enum verdict await(struct call *waiter, const struct call *calls, size_t 
         wait_note_miss(&waiter->session->wait, waiter->mono_us - v->since_us);
         if (begun) v->since_us = 0;
     }
+    if (m.misses && !m.strict && (waiter->command->flags & (COMMAND_READ | COMMAND_SCRIPT)) == COMMAND_READ) drop_missed_entries(waiter);
     return m.strict ? refuse(waiter) : GATE_RUN;
 }
 

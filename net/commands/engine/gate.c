@@ -335,6 +335,7 @@ static void track_reads(struct call *call, const struct description *d) {
 /* X(is_active, finish) */
 #define FINISHES(X)                                                                                                                        \
     X(has_opened, partial_finish)                                                                                                          \
+    X(invalidating_may_finish, invalidating_finish)                                                                                        \
     X(has_finals, final_finish)                                                                                                            \
     X(touching_matters, touching_finish)                                                                                                   \
     X(has_events, tell_events)                                                                                                             \

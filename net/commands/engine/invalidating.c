@@ -12,6 +12,7 @@ enum invalidates invalidating_of(const struct command *c, const char *group) {
     if (c->fan_out == FAN_OUT_LIST || c->fan_out == FAN_OUT_CURSORS) return INVALIDATES_BY_PATTERN;
     if (c->fan_out == FAN_OUT_DATABASE || c->fan_out == FAN_OUT_DATABASES) return INVALIDATES_ALL;
     if (uses & USE_RO && (!strcmp(group, "set") || !strcmp(group, "sorted-set"))) return INVALIDATES_BY_SET;
+    if (uses & USE_RO && !strcmp(group, "hash")) return INVALIDATES_BY_HASH;
     return c->removes || uses & (USE_DELETE | USE_MOVES) ? INVALIDATES_IF_REMOVES : INVALIDATES_NOTHING;
 }
 
@@ -28,22 +29,34 @@ static bool invalidates(const struct call *call, const struct description *d, co
     enum invalidates how = call->command->invalidates;
     if (how == INVALIDATES_BY_PATTERN) return matcher_share(rules, pattern_of(call)) != MATCHES_NONE;
     for (const struct key_use *use = d->at; use < d->at + d->keys; use++)
-        if ((call->in_script || how == INVALIDATES_BY_SET || call_removes(call, use)) && matcher_number(rules, call->argv[use->at]))
-            return true;
+        if ((how != INVALIDATES_IF_REMOVES || call_removes(call, use)) && matcher_number(rules, call->argv[use->at])) return true;
     return how == INVALIDATES_ALL;
 }
 
 /* An import replaces keys by DEL and a write, and its source has ordered its deletes already. */
+static bool is_of_client(const struct call *call) { return call->session && !call->session->import_mode; }
+
 enum verdict invalidating_prepare(struct call *call, const struct description *d) {
-    struct session *s = call->session;
-    if (s && !s->import_mode && invalidates(call, d, rules_of(s))) last_invalidation_note(call->node, call->now_ms);
+    if (is_of_client(call) && invalidates(call, d, rules_of(call->session))) last_invalidation_note(call->node, call->now_ms);
     return GATE_RUN;
+}
+
+bool invalidating_covers(const struct call *call, struct bytes key) {
+    return cache_keys_are_set(&call->node->cache_keys) && is_of_client(call) && matcher_number(rules_of(call->session), key);
+}
+
+void invalidating_finish(struct call *call, const struct description *d) {
+    for (const struct key_use *use = d->at; use < d->at + d->keys; use++) {
+        if (!invalidating_covers(call, call->argv[use->at])) continue;
+        struct place place = use_locate(call, use);
+        if (!shard_peek(place.shard, place.ref, call->now_ms)) last_invalidation_note(call->node, call->now_ms);
+    }
 }
 
 bool invalidating_reads_tags(const struct call *call) {
     enum invalidates how = call->command->invalidates;
-    if (!call->session || !invalidating_applies(call)) return false;
-    return how == INVALIDATES_ALL || (how == INVALIDATES_BY_SET && matcher_number(rules_of(call->session), call->argv[1]));
+    if (how == INVALIDATES_ALL) return call->session && cache_keys_are_set(&call->node->cache_keys);
+    return how == INVALIDATES_BY_SET && invalidating_covers(call, call->argv[1]);
 }
 
 #define TIME_MS_MAX ((INT64_C(1) << 51) - 1) /* so that an expiry fits the numbers of a leaf's link */

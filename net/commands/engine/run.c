@@ -6,6 +6,7 @@
 #include "core/order.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
+#include "net/commands/engine/invalidating.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/report.h"
 #include "net/commands/engine/steps.h"
@@ -254,10 +255,11 @@ void command_lookups(struct host *h, uint64_t *hits, uint64_t *misses) {
     mem_free(totals);
 }
 
-/* For keyspace_hits, keyspace_misses and keymiss. For commands without COMMAND_LOOKS this is only called for keys that do not exist. */
+/* For keyspace_hits, keyspace_misses, keymiss and cache-keys. For commands without COMMAND_LOOKS this is only called for keys that do not exist. */
 static __attribute__((noinline)) void note_lookup(const struct call *call, struct bytes key, bool found) {
     unsigned flags = call->command->flags;
     if (!call->session) return;
+    if (!found && (!(flags & COMMAND_ADDS) || flags & COMMAND_LOOKS)) invalidating_missed(call, key);
     if (flags & COMMAND_LOOKS) {
         if (reads(call, key)) call_looked(call, key, found);
     } else if (flags & COMMAND_READ && call->in_script) { /* its call is not counted, so `missed` would be taken from other calls' hits */

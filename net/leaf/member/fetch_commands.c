@@ -2,6 +2,7 @@
 
 #include "lattice/cache/copied.h"
 #include "lattice/cache/lacked.h"
+#include "net/commands/engine/invalidating.h"
 #include "net/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/invalidation/copy_streams.h"
@@ -140,6 +141,7 @@ static bool may_exist(const struct place *p, int64_t now_ms) {
 
 static unsigned answer_missing(const struct reading *r) {
     struct session *s = r->call->session;
+    invalidating_missed(r->call, r->call->argv[1]);
     if (may_exist(&r->place, r->call->now_ms)) return COPY_FAILED;
     bool asks = matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), r->call->argv[1]);
     return asks || has_lease(r) ? COPY_UNCOPIED : COPY_ABSENT;
