@@ -139,8 +139,7 @@ static void note_missed_member(struct shard *shard, const struct arrival *a, int
 }
 
 static void judge_members(struct shard *shard, const struct arrival *a, int64_t rule_ms) {
-    struct moment now = moment_now(shard, a->key.hash);
-    int64_t read_ms = max_i64(now.invalidated_ms, min_i64(shard->config.cache_keys->sets_read_ms, now.arrived_ms));
+    int64_t read_ms = moment_now(shard, a->key.hash).invalidated_ms;
     for (const struct payload *p = a->values; p < a->values + a->count; p++)
         if (is_late_for(p->clock, rule_ms, read_ms) && !context_has(&shard->context, p->dot))
             note_missed_member(shard, a, clock_ms(p->clock) + rule_ms);

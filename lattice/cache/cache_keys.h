@@ -31,9 +31,8 @@ struct cache_keys {
     const struct config *_Atomic config; /* has the rules; NULL while there are none */
     atomic_int option;
     atomic_bool serves;                     /* false during a load or an initial sync, whose writes are not late */
-    atomic_bool drops_all_late;             /* invalidations may run on other groups */
+    atomic_bool drops_all_late;             /* invalidations may run on other groups, or on leaves */
     _Atomic int64_t invalidated_ms;         /* the last invalidation that can have missed a write which is still to come */
-    _Atomic int64_t sets_read_ms;           /* until then, a leaf may have read its copy of a set */
     _Atomic int64_t received_ms;            /* the latest time that has arrived in INVALIDATION_KEY */
     _Atomic int64_t behind_ms;              /* when this node last got a late write, or pulled */
     _Atomic uint64_t dropped, dropped_adds; /* keys deleted for late writes, and for SET NX */
