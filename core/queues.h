@@ -19,7 +19,7 @@
     X(RECEIVED, received, 2, "frames of peers that are not handled yet")                                                                   \
     X(PIECES, pieces, 2, "parts of long messages and answers that wait for their rest")                                                    \
     X(EARLY, early, 2, "deltas, patches and values that wait for earlier writes")                                                          \
-    X(PUBSUB, pubsub, 8, "messages of PUBLISH that wait for other nodes, or are kept for them")                                             \
+    X(PUBSUB, pubsub, 8, "messages of PUBLISH that wait for other nodes, or are kept for them")                                            \
     X(STREAMS, streams, 4, "forwarded requests, their replies and Raft's messages")                                                        \
     X(RAFT, raft, 4, "a voter's Raft log and snapshots")                                                                                   \
     X(DISK, disk, 2, "records of the write-ahead log and of a checkpoint that are not written yet")                                        \

@@ -4,14 +4,16 @@
 #include "gossip/members/flow.h"
 #include "gossip/services/post_marks.h"
 
-#define GRACE_MS 20    /* a missing batch may only be late */
+#define GRACE_MS 20     /* a missing batch may only be late */
 #define PATIENCE_MS 200 /* for an answer, plus two round trips */
 #define CONFIRM_BYTES (1U << 20)
 #define TIME_US_MAX (UINT64_C(1) << 61) /* so that sums of times cannot overflow */
 
 static struct heard_batches *heard_of(const struct member *m) { return &m->services->posts; }
 static bool has_gap(const struct heard_batches *h) { return h->number < h->last; }
-static int64_t subscribed_us(const struct gossip *g) { return g->config.subscribed_us ? g->config.subscribed_us(g->config.applied.self) : 0; }
+static int64_t subscribed_us(const struct gossip *g) {
+    return g->config.subscribed_us ? g->config.subscribed_us(g->config.applied.self) : 0;
+}
 
 /* Confirms the batches before the gap, and asks for those up to `upto`. */
 static void send_heard(struct gossip *g, struct member *m, uint64_t upto, int64_t since_us) {

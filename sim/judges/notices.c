@@ -108,7 +108,8 @@ static bool visit_reader(struct run *r, struct notices *n, uint32_t index, uint6
     gossip_stats(world_node(r->world, index)->gossip, &stats);
     bool is_same = replica_id_compare(self, reader->self) == 0 && !excuse(EXCUSE_EVENTS_TIME_STEP, stats.time_steps != reader->time_steps);
     const struct client *c = &r->clients[index];
-    if (!knows || !c->noticer || client_is_closed(c, c->noticer) || !is_same) *reader = (struct reader){.self = self, .time_steps = stats.time_steps};
+    if (!knows || !c->noticer || client_is_closed(c, c->noticer) || !is_same)
+        *reader = (struct reader){.self = self, .time_steps = stats.time_steps};
     return knows && world_enter(r->world, index, read_key, &(struct reading_now){r, reader, index, number});
 }
 

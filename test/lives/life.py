@@ -21,6 +21,7 @@ from apps.ballast import DATABASES, TURNOVER_S, Ballast
 from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
+from chat import Chat
 from edge import Edge, bounds_wait
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
@@ -184,7 +185,7 @@ class Life:
         self.schedule, self.workers = Schedule(), []
         self.applications, self.seats, self.decided_schedule = {}, None, Schedule()
         self.banners, self.moves, self.forced_moves, self.rule_changes = Banners(self), [], [], []
-        self.operator, self.move = None, None
+        self.operator, self.move, self.chat = None, None, Chat(self)
         self.troubles, self.early_outages = [], []
         self.cluster.authority = Authority(directory) if plan.leaves_use_tls else None
         self.edge = Edge(self) if plan.has_leaves else None
@@ -465,6 +466,7 @@ class Life:
         if self.seats:
             self.seats.fill()
         self.banners.judge()
+        self.chat.begin()
         self.send_users_to(self.nodes)
         self.read_everywhere([key for app in self.applications.values() for key in app.watched()])
 
@@ -487,6 +489,7 @@ class Life:
                 grouping.rebalance(self)
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
         self.begin_applications(apps.ALWAYS)
+        self.chat.begin()
         self.use_level_2()
         if not self.plan.rises_to_level_3:
             self.use_level_3()
@@ -564,6 +567,7 @@ class Life:
         over = time.monotonic() + TTL_S + 2 * SLACK_S
         self.sync()
         health.await_healthy(self)
+        self.chat.judge()
         if self.edge:
             self.edge.judge_end()
         if self.plan.has_links:

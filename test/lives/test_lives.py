@@ -21,6 +21,7 @@ from apps.journals import LINE_BYTES, line_of  # noqa: E402
 from apps.photos import content, number  # noqa: E402
 from apps.records import Found, Records  # noqa: E402
 from apps.tiers import Tiers, Usage  # noqa: E402
+from chat import Subscription  # noqa: E402
 from history import FOR_EVER, History, Op, Seen, Sync, Verdict  # noqa: E402
 from limits import Limits, Outage  # noqa: E402
 from network import Link, enqueue  # noqa: E402
@@ -1073,3 +1074,12 @@ def test_errors_for_missing_writes_end(waits_since, is_due):
     op = leaf_tale('price:other:1', [(20, 'leaf at a', 'view', Error('TRYAGAIN'))]).ops[-1]
     op.waits_since = waits_since
     assert History([op], [], limits=Limits(outages=[Outage('cut', 'b', 5)])).lacked_upstream(op) == is_due
+
+
+@pytest.mark.parametrize('heard, is_open, runs, passes', [
+    ([2, 3, 4], True, True, True), ([1, 2, 3, 4], True, True, True), ([2, 3], False, True, True), ([2, 3], True, False, True),
+    ([2, 3], True, True, False), ([2, 4], False, False, False), ([3, 4], True, True, False), ([2, 3, 3, 4], True, True, False),
+    ([2, 4, 3], True, True, False)])
+def test_a_subscriber_gets_each_message_or_is_disconnected(heard, is_open, runs, passes):
+    subscription = Subscription('b', 1.5, {'a': heard}, is_open)
+    assert passes != bool(subscription.faults({'a': [(n, n) for n in range(1, 5)]}, {'a'} if runs else set()))
