@@ -293,7 +293,8 @@ struct before_stop_news before_stop_look(struct before_stop *p) {
         news.sending = news.sending || (m->up && member_is_heard(g, m) && transfer_queued(m));
         if (member_status_of(g, m) >= MEMBER_DOWN || m->replaced || g->own.leaving) continue;
         news.may_come = true;
-        news.lagging += m->up && (post_backlog_awaits(g, m) || lacks[i] || news.unconfirmed);
+        bool lacks_posts = !p->marks && post_backlog_awaits(g, m); /* with marks, clients may publish without end */
+        news.lagging += m->up && (lacks_posts || lacks[i] || news.unconfirmed);
     }
     pthread_mutex_unlock(&g->lock);
     return news;

@@ -1,6 +1,6 @@
 /* Checks pub/sub.
  *
- * Each node publishes messages on one channel: "NODE NUMBER PREVIOUS WRITE". NUMBER grows with each message of the run, and PREVIOUS is the
+ * Each node publishes messages on one channel: "NODE ID NUMBER PREVIOUS WRITE". NUMBER grows with each message of the run, and PREVIOUS is the
  * last message of the same process. Each node also has a subscriber, which subscribes again when it is disconnected. It must get each
  * message that was published after it subscribed, once and in order. Only the last messages of a process that has ended may be missing.
  * What the node published itself must have reached it when PUBLISH has replied. When all is well again, nobody is disconnected.
@@ -10,17 +10,18 @@
 #include "sim/judges/run.h"
 
 void posts_hear(struct client *c, struct bytes message) {
-    char text[64];
+    char text[96];
     unsigned node, write;
-    unsigned long long number, previous;
+    unsigned long long id, number, previous;
     struct bytes rest = message;
     for (int i = 0; i < 3; i++) /* "message", the channel, the text */
         if (!next_text(&rest, text, sizeof text)) return;
-    if (sscanf(text, "%u %llu %llu %u", &node, &number, &previous, &write) != 4 || node >= WORLD_NODES_MAX) return;
+    if (sscanf(text, "%u %llu %llu %llu %u", &node, &id, &number, &previous, &write) != 5 || node >= WORLD_NODES_MAX) return;
     struct heard_post *last = &c->heard[node];
+    if (number < last->number && id != last->id) return; /* a new pod is another node, so its messages may overtake the old one's */
     if (number <= last->number) c->misheard = true;
     if (previous > c->listens_after && previous != last->number) c->missed = previous;
-    *last = (struct heard_post){number, write};
+    *last = (struct heard_post){id, number, write};
     c->posts_heard++;
 }
 
@@ -77,13 +78,14 @@ static bool hear(struct run *r, uint32_t index) {
 
 /* Returns the number of the message, or 0 if the node gave no answer. */
 static uint64_t publish(struct run *r, uint32_t index) {
-    char text[64];
+    char text[96];
     uint64_t number = ++r->posted;
     const struct node *node = world_node(r->world, index);
     uint64_t life = node ? self_of(node).incarnation : 0;
     uint32_t write = r->clients[index].last_write;
     if (!node || !write || journal_at(write)->by.incarnation != life || gossip_level(node->gossip) < LEVEL_MESSAGE_ORDER) write = 0;
-    snprintf(text, sizeof text, "%u %llu %llu %u", index, (unsigned long long)number, (unsigned long long)r->clients[index].last_post, write);
+    snprintf(text, sizeof text, "%u %llu %llu %llu %u", index, (unsigned long long)(node ? self_of(node).node : 0), (unsigned long long)number,
+             (unsigned long long)r->clients[index].last_post, write);
     if (client_ask(r, index, 3, (const char *[]){"PUBLISH", "news", text}).data[0] != ':') return 0;
     return r->clients[index].last_post = number;
 }

@@ -104,7 +104,7 @@ struct run_counts {
 
 /* The last message that a subscriber has got from a node; see posts.c. */
 struct heard_post {
-    uint64_t number;
+    uint64_t id, number;
     uint32_t write; /* the last one of its client, until it is judged; 0: none */
 };
 

@@ -42,7 +42,7 @@ def fills_go(*clients):
         until(lambda c=c: c.exists("cart") and not c.exists(*KEYS))
 
 
-@pytest.mark.parametrize("command", [("DEL", *KEYS), ("GET", KEYS[0]), ("SMEMBERS", "c:tag"), ("FLUSHALL",)], ids=lambda command: command[0])
+@pytest.mark.parametrize("command", [("DEL", *KEYS), ("GET", KEYS[0]), ("SMEMBERS", "c:tag"), ("FLUSHALL",)], ids=lambda words: words[0])
 def test_an_invalidation_survives_a_crash_in_the_partition(command):
     with members(2, *RULE, *LOG) as cluster:
         home, far = cluster.clients
