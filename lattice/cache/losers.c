@@ -36,13 +36,22 @@ static bool has_ended(const struct shard *shard, const struct handle *handle, co
     return key_ttl_index(handle->key) && field_end_of_value(shard, handle->key, field_name(handle->field), value) <= now_ms;
 }
 
+/* A void value stays beside one of this node, until another node removes it. */
+static bool is_left_void(const struct shard *shard, const struct handle *handle, const struct sibling *s) {
+    return last_deletes_would_void(shard, handle->key_hash, kind_of(handle->field_hash),
+                                   &(struct payload){.dot = s->dot, .clock = s->clock}, NULL);
+}
+
+/* Only the replica that wrote an NX knows that it had not seen the other value. Elsewhere, also after a restart, the removal of that value
+ * may still be on its way. */
 static bool is_refused_add(const struct shard *shard, const struct handle *handle, const struct sibling *s, const void *arg) {
     const struct verdict *v = arg;
     const struct element *e = handle->element;
     const struct replicas *replicas = shard->config.replicas;
-    for (const struct sibling *other = e->siblings; is_add_clock(s->clock) && other < e->siblings + e->sibling_count; other++)
+    bool is_own_add = is_add_clock(s->clock) && dot_is_own(s->dot, shard);
+    for (const struct sibling *other = e->siblings; is_own_add && other < e->siblings + e->sibling_count; other++)
         if (sibling_is_newer(s, other, replicas) && !bytes_equal(bytes_of(s->data, s->len), bytes_of(other->data, other->len)) &&
-            !has_ended(shard, handle, other, s, v->now_ms))
+            !has_ended(shard, handle, other, s, v->now_ms) && !is_left_void(shard, handle, other))
             return true;
     return false;
 }
