@@ -194,7 +194,7 @@ static void member_fill(struct gossip *g, struct member *m, const struct record 
     if (r->region.len) memcpy(m->region, r->region.data, r->region.len);
     sender_info_text(r->group, m->group, sizeof m->group);
     m->near = strcmp(m->region, g->config.region) == 0;
-    if (!m->near && !m->unidentified) replicas_set_far(g->config.replicas, m->replica);
+    if (!m->near && !m->unidentified) replicas_set_region(g->config.replicas, m->replica, (uint32_t)hash_content(r->region, 0) | 1);
     m->left = says_left(g, r);
     if (r->flags & FLAG_GONE) mark_gone(g, m, says_grace(r));
     m->recovered = r->flags & FLAG_RECOVERED;

@@ -23,7 +23,7 @@ int replica_id_compare(struct replica_id a, struct replica_id b) {
 struct replica {
     struct replica_id id;
     uint64_t heir; /* atomic */
-    bool is_far;   /* atomic */
+    uint32_t region; /* atomic */
 };
 
 struct replicas {
@@ -59,8 +59,12 @@ static struct replica *replica_at(const struct replicas *replicas, uint32_t inde
 }
 
 struct replica_id replicas_id(const struct replicas *replicas, uint32_t index) { return replica_at(replicas, index)->id; }
-bool replica_is_far(const struct replicas *replicas, uint32_t index) { return __atomic_load_n(&replica_at(replicas, index)->is_far, __ATOMIC_RELAXED); }
-void replicas_set_far(struct replicas *replicas, uint32_t index) { __atomic_store_n(&replica_at(replicas, index)->is_far, true, __ATOMIC_RELAXED); }
+uint32_t replica_region(const struct replicas *replicas, uint32_t index) {
+    return __atomic_load_n(&replica_at(replicas, index)->region, __ATOMIC_RELAXED);
+}
+void replicas_set_region(struct replicas *replicas, uint32_t index, uint32_t region) {
+    __atomic_store_n(&replica_at(replicas, index)->region, region, __ATOMIC_RELAXED);
+}
 uint32_t replicas_count(const struct replicas *replicas) { return __atomic_load_n(&replicas->count, __ATOMIC_ACQUIRE); }
 struct past *replicas_past(const struct replicas *replicas) { return replicas->past; }
 

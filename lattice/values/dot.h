@@ -38,8 +38,8 @@ struct replicas *replicas_new(void);
 void replicas_free(struct replicas *replicas);
 enum status replicas_intern(struct replicas *replicas, struct replica_id id, uint32_t *index) MUST_CHECK;
 struct replica_id replicas_id(const struct replicas *replicas, uint32_t index);
-bool replica_is_far(const struct replicas *replicas, uint32_t index); /* it is known to be in another region than this node */
-void replicas_set_far(struct replicas *replicas, uint32_t index);
+uint32_t replica_region(const struct replicas *replicas, uint32_t index); /* a hash of its name. 0: this node's region, or unknown */
+void replicas_set_region(struct replicas *replicas, uint32_t index, uint32_t region);
 uint32_t replicas_count(const struct replicas *replicas); /* all indexes are below it */
 uint32_t replicas_find(struct replicas *replicas, struct replica_id id); /* 0: it has no index */
 
