@@ -109,6 +109,7 @@ struct gossip_config {
     /* This node's writes to a shard are about to be sent to peers. Called with the shard's lock as well. The object store copies them
      * now, since a peer may overwrite them as soon as it has them. */
     void (*before_send)(void *self, uint32_t shard);
+    void (*remove_void)(void *self, uint32_t shard); /* calls shard_remove_void. The shard is locked. May be NULL */
     /* Returns false while this node may lose writes that it has applied, because its disk fails. The others then remember resets for it. */
     bool (*is_durable)(void *self);
     /* Returns true if this node has a log or a checkpoint, or will write one when it stops. */

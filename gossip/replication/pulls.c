@@ -432,6 +432,8 @@ static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_re
     struct shard *shard = g->config.shards[request->shard];
     if (g->replication->shards[request->shard].tied_since_us) return false; /* the answer would have a part of a command */
     if (!shard_view_enter(g, request->shard)) return false;                 /* the peer retries after its timeout */
+    /* The peer takes a value for valid if this node has it beside its delete. */
+    if (g->config.remove_void && shard_has_void(shard)) g->config.remove_void(g->config.applied.self, request->shard);
     struct shard_refinement finer;
     bool was_long = is_long(request), needs_finer = !request->rest.len && shard_wants_finer(shard, &request->summary, &finer);
     if (!needs_finer && goes_in_slices(g, request)) {

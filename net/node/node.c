@@ -125,6 +125,7 @@ static void keep_changed(void *self, uint32_t shard) {
     if (keeper) keeper_changed(keeper, shard);
 }
 static void finish_merge(struct node *node, uint32_t shard);
+static void remove_void_for_peer(void *self, uint32_t shard);
 /* Not for the store, whose streams come one by one, and so show parts of keys. */
 static void keep_pulled(void *self, uint32_t shard) {
     finish_merge(self, shard);
@@ -282,6 +283,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.pin = pin;
     gossip.seeks = seeks;
     gossip.before_send = told;
+    gossip.remove_void = remove_void_for_peer;
     gossip.stream_closed = is_closed;
     gossip.refused = on_refused;
     gossip.posted = on_posted;
@@ -631,6 +633,14 @@ static void finish_merge(struct node *node, uint32_t shard) {
     if (node->keeper) locked(node, shard);
     bool repairs = node->keeper && shard_wrote_since_mark(node->shards[shard]);
     if (!repairs && !dropped_data_count(node->dropped_data)) return; /* a merge that drops increments writes in its last slice */
+    gossip_dirty(node->gossip, shard);
+    keep_own_writes(node, shard);
+}
+
+static void remove_void_for_peer(void *self, uint32_t shard) {
+    struct node *node = self;
+    locked(node, shard);
+    if (!shard_wrote_since_mark(node->shards[shard])) return;
     gossip_dirty(node->gossip, shard);
     keep_own_writes(node, shard);
 }
