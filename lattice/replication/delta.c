@@ -425,6 +425,27 @@ enum status shard_check_delta(struct shard *shard, struct wire_reader *reader) {
     return status;
 }
 
+static bool replaces_unseen_value(const struct shard *shard, const struct delta *d, uint64_t key_hash) {
+    for (const struct unit *u = d->parsed.units; u < d->parsed.units + d->parsed.unit_count; u++)
+        for (uint32_t i = 0; u->key_hash == key_hash && i < u->removed_count; i++) {
+            struct dot dot = d->parsed.removed_dots[u->removed_at + i];
+            if (dot_replica(dot) != d->origin && !context_has(&shard->context, dot)) return true;
+        }
+    return false;
+}
+
+/* True if an update of a deleted key may be of a valid value: one that it has overtaken, or a field that has survived the delete. */
+static bool has_doubtful_update(struct shard *shard, const struct delta *d) {
+    for (const struct unit *u = d->parsed.units; u < d->parsed.units + d->parsed.unit_count; u++) {
+        bool may_be_update = u->flags & FLAG_EVICTED || (u->dots_count && is_update_clock(d->parsed.payloads[u->dots_at].clock));
+        if (!may_be_update || !last_deletes_void_updates(shard, u->key_hash)) continue;
+        const struct key *key = shard_key_by_hash(shard, u->key_hash);
+        bool has_fields = kind_of(u->field_hash) == KIND_FIELD && ((key && key_live(key)) || !key_is_whole(shard, u->key_hash));
+        if (has_fields || replaces_unseen_value(shard, d, u->key_hash)) return true;
+    }
+    return false;
+}
+
 static enum status apply_delta(struct shard *shard, const struct wire_reader *reader, struct delta *d, struct patch_bases *bases, bool may_wait, int64_t now_ms) {
     shard_assert_held(shard);
     if (d->origin == shard->config.self) return STATUS_ERR_MALFORMED;
@@ -441,6 +462,7 @@ static enum status apply_delta(struct shard *shard, const struct wire_reader *re
     if (gap || applied >= d->hi) return gap ? STATUS_ERR_GAP : STATUS_OK;
     /* The delta waited so long that its sender no longer counts. A doubt is enough to refuse it, since a pull then brings what members have. */
     if (shard->paths.resets_forgotten && parsed_is_void(shard, &d->parsed, increment_may_miss_reset)) return STATUS_ERR_GAP;
+    if (last_deletes_any(&replication_of(shard)->deletes) && reader->source != WIRE_STORED && has_doubtful_update(shard, d)) return STATUS_ERR_GAP;
     if (applied > d->lo) refill(shard, &d->parsed);
     shard_observe(shard, d->clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */
     lean_tell_prefixes(shard, &d->parsed);

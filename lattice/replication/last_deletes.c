@@ -36,14 +36,19 @@ static struct last_delete *ring_at(const struct delete_ring *r, uint32_t number)
 static uint32_t *bucket_of(const struct delete_ring *r, uint64_t key_hash) { return &r->newest[key_hash >> 32 & (r->cap - 1)]; }
 static bool ring_has(const struct delete_ring *r, uint32_t number) { return number - r->first < r->count; }
 
-static inline struct last_delete *ring_find(const struct delete_ring *r, uint64_t key_hash) {
+/* Returns the key's delete with this dot, or its last one if the dot is 0. */
+static inline struct last_delete *ring_find_dot(const struct delete_ring *r, uint64_t key_hash, struct dot dot) {
     for (uint32_t number = r->count ? *bucket_of(r, key_hash) : 0; ring_has(r, number);) {
         struct last_delete *one = ring_at(r, number);
-        if (one->key_hash == key_hash) return one;
+        if (one->key_hash == key_hash && (!dot.v || one->dot.v == dot.v)) return one;
         if (!one->back) break;
         number -= one->back;
     }
     return NULL;
+}
+
+static inline struct last_delete *ring_find(const struct delete_ring *r, uint64_t key_hash) {
+    return ring_find_dot(r, key_hash, (struct dot){0});
 }
 
 static inline void ring_push(struct delete_ring *r, uint64_t key_hash, struct dot dot, uint64_t word, bool is_reborn) {
@@ -134,9 +139,9 @@ void last_deletes_fini(struct shard *shard) {
 
 uint64_t last_deletes_word(const struct shard *shard, uint64_t key_hash, struct dot dot) {
     const struct delete_ring *rings = deletes_of(shard)->rings;
-    const struct last_delete *one = ring_find(&rings[0], key_hash);
-    if (!one || one->dot.v != dot.v) one = ring_find(&rings[1], key_hash);
-    return one && one->dot.v == dot.v && kind_in(one->word) != DELETE_EXPIRY ? one->word : 0;
+    const struct last_delete *one = ring_find_dot(&rings[0], key_hash, dot);
+    if (!one) one = ring_find_dot(&rings[1], key_hash, dot);
+    return one && kind_in(one->word) != DELETE_EXPIRY ? one->word : 0;
 }
 
 static bool is_within(struct dot dot, const struct vclock *applied) { return dot_counter(dot) <= vclock_get(applied, dot_replica(dot)); }
@@ -147,7 +152,7 @@ void last_deletes_list(const struct shard *shard, const struct vclock *asker, st
         for (uint32_t i = 0; i < r->count; i++) {
             const struct last_delete *one = ring_at(r, r->first + i);
             if (is_within(one->dot, asker) || !is_within(one->dot, &shard->context.applied)) continue;
-            if (kind_in(one->word) == DELETE_EXPIRY || ring_find(r, one->key_hash) != one) continue;
+            if (kind_in(one->word) == DELETE_EXPIRY) continue;
             struct record record = {one->dot, one->key_hash, (uint64_t)one->word * (KIND_MASK + 1) + KIND_LAST_DELETE, .cause = CAUSE_NONE};
             buf_put(records, &record, sizeof record);
         }
@@ -173,7 +178,7 @@ static bool is_racing_update(const struct shard *shard, const struct last_delete
     if (kind_in(one->word) != DELETE_OF_VALUE || !is_update_clock(clock) || dot_replica(dot) == dot_replica(one->dot)) return false;
     const struct replicas *replicas = shard->config.replicas;
     int64_t after_ms = clock_ms(clock) - before_ms_in(one->word);
-    bool is_far = replica_is_far(replicas, dot_replica(dot)) != replica_is_far(replicas, dot_replica(one->dot));
+    bool is_far = replica_region(replicas, dot_replica(dot)) != replica_region(replicas, dot_replica(one->dot));
     return is_far || after_ms < 0 || after_ms > 2 * (int64_t)DELETE_MARGIN_MS;
 }
 
@@ -195,6 +200,11 @@ static bool arrives_void(const struct shard *shard, const struct merge_source *s
 bool last_deletes_would_void(const struct shard *shard, uint64_t key_hash, enum kind kind, const struct payload *value,
                              const struct vclock *applied) {
     return arrives_void(shard, &(struct merge_source){.is_peer = true, .applied = applied}, key_hash, kind, value->dot, value->clock);
+}
+
+bool last_deletes_void_updates(const struct shard *shard, uint64_t key_hash) {
+    const struct last_delete *del = ring_find(&deletes_of(shard)->rings[0], key_hash);
+    return del && kind_in(del->word) == DELETE_OF_VALUE && !del->is_reborn;
 }
 
 static struct void_range *last_found(const struct shard *shard, uint64_t key_hash) {
@@ -267,20 +277,32 @@ static bool was_void_as_ghost(const struct shard *shard, uint64_t key_hash, enum
     return false;
 }
 
+/* A field that was added does not make the key new. Its own updates are marked only later, and a delta with one is refused. */
+static bool may_be_updated(enum kind kind, uint64_t clock) {
+    return kind != KIND_FIELD || marks_of(clock) != MARK_TIMED || is_update_clock(clock);
+}
+
 void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot, uint64_t clock) {
     const struct merge_source *source = &deletes_of(shard)->source;
+    bool is_new = !source->applied || !context_has(&shard->context, dot); /* an answer may have the deleted value */
     if (!clock)
         ghost_arrives(shard, key_hash, kind, dot);
     else if (arrives_void(shard, source, key_hash, kind, dot, clock) || was_void_as_ghost(shard, key_hash, kind, dot, clock))
         note_void(shard, key_hash, dot, clock);
-    else
+    else if (may_be_updated(kind, clock) && is_new)
         note_reborn(shard, key_hash);
 }
 
-/* A value that the delete's sender has seen, and has kept, is not concurrent with the delete. */
-static bool is_concurrent(const struct shard *shard, enum kind kind, struct dot dot) {
-    const struct vclock *seen = deletes_of(shard)->source.applied;
-    return (kind == KIND_STRING || kind == KIND_FIELD) && !(seen && is_within(dot, seen));
+static bool is_register(enum kind kind) { return kind == KIND_STRING || kind == KIND_FIELD; }
+static bool sender_has(const struct merge_source *source, struct dot dot) { return source->applied && is_within(dot, source->applied); }
+
+/* For an update that is here before the delete. Its own node knows that it had not seen the delete. Other nodes trust a sender that has
+ * both, since the update may be of a newer value. */
+static bool is_concurrent(const struct shard *shard, struct dot dot) {
+    const struct merge_source *source = &deletes_of(shard)->source;
+    const struct replicas *replicas = shard->config.replicas;
+    if (!source->is_peer) return dot_is_own(dot, shard);
+    return !sender_has(source, dot) || replicas_id(replicas, dot_replica(dot)).node == replicas_id(replicas, self_of(shard)).node;
 }
 
 struct judging {
@@ -291,12 +313,11 @@ struct judging {
 static void judge_survivors(struct shard *shard, struct handle *handle, void *arg) {
     struct judging *j = arg;
     enum kind kind = kind_of(handle->field_hash);
-    for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
+    for (uint32_t i = 0; is_register(kind) && i < handle->element->sibling_count; i++) {
         const struct sibling *s = &handle->element->siblings[i];
-        if (!is_concurrent(shard, kind, s->dot)) continue;
-        if (is_void(shard, &j->by, kind, s->dot, s->clock))
+        if (is_older(&j->by, kind, s->clock) || (is_concurrent(shard, s->dot) && is_racing_update(shard, &j->by, s->dot, s->clock)))
             note_void(shard, j->by.key_hash, s->dot, s->clock);
-        else
+        else if (may_be_updated(kind, s->clock))
             j->spares_any = true;
     }
 }
@@ -304,8 +325,8 @@ static void judge_survivors(struct shard *shard, struct handle *handle, void *ar
 static void judge_ghosts(struct shard *shard, struct judging *j) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, j->by.key_hash); ghosts_next(shard, &w, &ghost);) {
-        if (!is_concurrent(shard, kind_of(ghost.field_hash), ghost.dot)) continue;
-        note_undated(shard, &j->by, kind_of(ghost.field_hash), ghost.dot);
+        if (!is_register(kind_of(ghost.field_hash))) continue;
+        if (!sender_has(&deletes_of(shard)->source, ghost.dot)) note_undated(shard, &j->by, kind_of(ghost.field_hash), ghost.dot);
         j->spares_any = true;
     }
 }

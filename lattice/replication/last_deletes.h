@@ -16,6 +16,7 @@
  *   the update came first    Its writer marks no updates of a key for MARKS_PAUSE_MS after it has learned of a delete.
  *   it comes in an answer    The sender has not applied the delete.
  *   it comes in a delta      No other value has come since the delete. A writer sends a new value before it marks an update of it.
+ *                            If it may be of a field that was added, or has overtaken a value, the shard pulls instead.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_REPLICATION_LAST_DELETES_H
@@ -68,7 +69,7 @@ static inline bool last_deletes_any(const struct last_deletes *d) { return d->ri
 void last_deletes_add(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word); /* for a write of this node */
 /* For a peer's delete that is new here. Call it after a delta's removal, or before an answer is merged. `may_have_values`: of the key. */
 void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word, bool may_have_values);
-uint64_t last_deletes_word(const struct shard *shard, uint64_t key_hash, struct dot dot); /* 0: it is forgotten or superseded */
+uint64_t last_deletes_word(const struct shard *shard, uint64_t key_hash, struct dot dot); /* 0: it is forgotten */
 /* Appends a struct record for each delete beyond `asker`. */
 void last_deletes_list(const struct shard *shard, const struct vclock *asker, struct buf *records);
 bool last_deletes_pause_marks(const struct shard *shard, uint64_t key_hash);
@@ -79,7 +80,8 @@ void last_deletes_own_replaced(struct shard *shard, uint64_t key_hash); /* a mer
 /* True if a value would be void when it arrives from a node that has applied `applied`. */
 bool last_deletes_would_void(const struct shard *shard, uint64_t key_hash, enum kind kind, const struct payload *value,
                              const struct vclock *applied);
-bool last_deletes_found(const struct shard *shard, uint64_t key_hash); /* void values of the key were found lately */
+bool last_deletes_void_updates(const struct shard *shard, uint64_t key_hash); /* the key is deleted, and has got no value since */
+bool last_deletes_found(const struct shard *shard, uint64_t key_hash);        /* void values of the key were found lately */
 
 bool last_deletes_await_stability(const struct shard *shard);
 void last_deletes_stable(struct shard *shard, const struct vclock *stable);
