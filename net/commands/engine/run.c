@@ -160,7 +160,7 @@ static INLINED bool lock(struct call *calls, size_t count, bool group, struct co
         return false;
     }
     locks->lock_count = lock_count_of(calls->node, locks);
-    if (flags & COMMAND_WRITE) hold_clock(calls, locks, group);
+    if (flags & COMMAND_WRITE || (group && flags & COMMAND_SCRIPT)) hold_clock(calls, locks, group);
     if (group && flags & COMMAND_SCRIPT && calls->node->keeper) keeper_script_writes(calls->node->keeper, locks->index, locks->count);
     if (flags & COMMAND_WRITE && unlikely(calls->node->logs)) session_awaits_commit(calls->session);
     return true;
