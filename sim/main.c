@@ -103,7 +103,7 @@ static void on_mutation(void *arg, const struct node *node, const struct mutatio
     struct run *r = arg;
     if (r->verbose && r->watch && m->key == journal_key(node, 0, r->watch))
         printf("%10lld n%u %s %s, as mutation %llu, for %s\n", (long long)world_now_us(r->world), m->node, m->deletes ? "deletes" : "writes", r->watch,
-               (unsigned long long)m->counter, (const char *[]){"upkeep", "a command", "eviction", "a resync"}[m->cause]);
+               (unsigned long long)m->counter, (const char *[]){"upkeep", "a command", "eviction", "a resync", "a loser"}[m->cause]);
     if (m->cause != CAUSE_COMMAND) note_issued(r, node);
     removals_note(r, node, m);
 }

@@ -113,6 +113,24 @@ void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const 
     if (!reply_begins(reply, wanted)) trial_fail(t, "%s, n%u answers %.*s", what, t->running, (int)reply.len, reply.data);
 }
 
+void calm_expect_words(struct trial *t, struct bytes reply, const char *words, const char *what) {
+    char wanted[128];
+    size_t len = 0;
+    for (const char *c = words; *c; c++) {
+        if (*c == ' ') wanted[len++] = '\r';
+        wanted[len++] = (char)(*c == ' ' ? '\n' : *c);
+    }
+    memcpy(wanted + len, "\r", 2);
+    calm_expect(t, reply, wanted, what);
+}
+
+void calm_run(struct trial *t, uint32_t index, const char *commands) {
+    for (size_t len; (len = strcspn(commands, ";")); commands += len + (commands[len] == ';')) {
+        struct bytes reply = calm_ask(t, index, "%.*s", (int)len, commands);
+        if (reply_begins(reply, "-")) calm_expect(t, reply, "+", commands);
+    }
+}
+
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) {
     char words[500];
     va_list arguments;

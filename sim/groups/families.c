@@ -245,8 +245,9 @@ void order_answered(struct trial *t, const struct order *o, struct bytes reply) 
         item[i].add.got_error = reply.len && !is_well;
     }
     if (o->kind == ORDER_ADD && o->count == 1 && is_refused) item->add.state = WRITE_NONE;
-    if (o->kind == ORDER_REMOVE) end_change(t, o, &item->removal, is_well);
-    if (o->kind == ORDER_REMOVE && (is_refused || (!item->is_revoked && reply_begins(reply, ":0")))) item->removal.state = WRITE_NONE;
+    bool found_none = !item->is_revoked && reply_begins(reply, ":0"); /* such a DEL may still remove an older string that is on its way */
+    if (o->kind == ORDER_REMOVE) end_change(t, o, &item->removal, is_well && !found_none);
+    if (o->kind == ORDER_REMOVE && (is_refused || (found_none && f->shape != SHAPE_KEYS))) item->removal.state = WRITE_NONE;
     if (o->kind == ORDER_POP && (is_well || is_refused)) f->blind_pops--;
     if (o->kind == ORDER_POP && is_well && take_number(&reply, &number)) end_change(t, o, &f->items[number % ITEMS].removal, true);
 }

@@ -315,5 +315,6 @@ void finals_check(struct trial *t) {
     if (choice > 1) check_loss_of_node(t);
     if (!t->has_failed && t->seed % 3 == 1) check_backup(t);
     if (!t->has_failed && t->seed % 3 != 1) stale_maps_check(t);
+    races_check(t, NULL);
     if (!t->has_failed) check_flush(t);
 }

@@ -15,6 +15,7 @@
     X(moved, "keys that were sent to another group")                                                                                       \
     X(parts, "large keys that were seen half migrated")                                                                                    \
     X(stale_maps, "forgotten members whose writes had to follow their slots")                                                              \
+    X(races, "partitions in groups or behind a leaf after which logouts, best scores and NX held")                                         \
     X(cancelled, "plans that were cancelled after the faults")                                                                             \
     X(interrupted, "moves that had to pause")                                                                                              \
     X(delayed, "commands that waited for a move")

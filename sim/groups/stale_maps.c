@@ -47,22 +47,9 @@ static const struct story {
 };
 #define STORIES_EACH for (const struct story *s = stories; s < stories + sizeof stories / sizeof *stories; s++)
 
-static void run_all(struct trial *t, uint32_t index, const char *commands) {
-    for (size_t len; (len = strcspn(commands, ";")); commands += len + (commands[len] == ';')) {
-        struct bytes reply = calm_ask(t, index, "%.*s", (int)len, commands);
-        if (reply_begins(reply, "-")) calm_expect(t, reply, "+", commands);
-    }
-}
-
 static void check(struct trial *t, uint32_t index, const struct story *s) {
-    char wanted[128];
-    size_t len = 0;
-    for (const char *c = s->reply; *c; c++) {
-        if (*c == ' ') wanted[len++] = '\r';
-        wanted[len++] = (char)(*c == ' ' ? '\n' : *c);
-    }
-    memcpy(wanted + len, "\r", 2);
-    if (!s->needs_clocks || !(t->swarm->skew_ms || t->swarm->drift)) calm_expect(t, calm_ask(t, index, "%s", s->read), wanted, s->read);
+    if (!s->needs_clocks || !(t->swarm->skew_ms || t->swarm->drift))
+        calm_expect_words(t, calm_ask(t, index, "%s", s->read), s->reply, s->read);
 }
 
 static const struct claim *claim_at(struct trial *t, uint32_t index) {
@@ -111,15 +98,15 @@ void stale_maps_check(struct trial *t) {
         return;
     if (trial_draw(t, 2)) member = peer++;
     for (uint32_t i = 0; i < t->nodes; i++) server_send(t, i, NULL);
-    STORIES_EACH run_all(t, trial_draw(t, 2) ? peer : member, s->shared);
+    STORIES_EACH calm_run(t, trial_draw(t, 2) ? peer : member, s->shared);
     calm_await(t, "some writes");
     world_isolate(t->world, member);
     world_gives_up(t->world, member);
-    STORIES_EACH run_all(t, member, s->stale);
+    STORIES_EACH calm_run(t, member, s->stale);
     trial_run(t, 3 * SECOND_US);
-    if (course) STORIES_EACH run_all(t, peer, s->other);
+    if (course) STORIES_EACH calm_run(t, peer, s->other);
     drain_without(t, peer, member, course == 2);
-    if (!course) STORIES_EACH run_all(t, peer, s->other);
+    if (!course) STORIES_EACH calm_run(t, peer, s->other);
     world_heal(t->world);
     calm_await(t, "the return of a forgotten member");
     trial_run(t, SECOND_US);
@@ -169,7 +156,7 @@ void stale_maps_check_target(struct trial *t) {
     uint32_t first = is_owner(t, 0) ? 0 : 2, source = 2 - first, member = first + trial_draw(t, 2);
     unsigned tag = tag_of(t, source);
     struct group_id from = *t->servers[source].migrator->group;
-    STORIES_EACH run_all(t, first + trial_draw(t, 2), s->shared);
+    STORIES_EACH calm_run(t, first + trial_draw(t, 2), s->shared);
     for (unsigned i = 0; i < MOVED_KEYS; i++) calm_expect(t, calm_ask(t, source, "RPUSH {%u}%u a b", tag, i), ":2", "for a push");
     calm_await(t, "some writes");
     if (cut != CUT_BEFORE) {
@@ -179,9 +166,9 @@ void stale_maps_check_target(struct trial *t) {
     uint32_t peer = member ^ 1;
     world_isolate(t->world, member);
     world_gives_up(t->world, member);
-    STORIES_EACH run_all(t, member, s->stale);
+    STORIES_EACH calm_run(t, member, s->stale);
     trial_run(t, 3 * SECOND_US);
-    STORIES_EACH run_all(t, peer, s->other);
+    STORIES_EACH calm_run(t, peer, s->other);
     for (unsigned i = 0; i < MOVED_KEYS; i += 2) calm_expect(t, calm_ask(t, source, "DEL {%u}%u", tag, i), ":1", "for a delete");
     forget(t, peer, member);
     calm_expect(t, calm_ask(t, source, "ANNEAL DRAIN %s FORCE LIMIT 1mb", from.text), ":", "for a plan");

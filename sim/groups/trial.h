@@ -13,6 +13,7 @@
  *   stale_maps.c migrates slots while a forgotten member writes
  *   forwarding.c those of pipelines, long values and the order of messages
  *   renames.c    RENAME and transactions across groups
+ *   races.c      deletes and conditional writes that conflict in a partition
  *   watchers.c   those of keyspace events, NOLOOP and statistics
  *   backups.c    takes and restores a backup, and ends revocations
  *   plans.c      previews, refuses and cancels plans
@@ -208,12 +209,22 @@ void operators_end_grace(struct trial *t, uint32_t index); /* of replaced member
 void calm_await(struct trial *t, const char *after);
 void calm_expect(struct trial *t, struct bytes reply, const char *wanted, const char *what); /* that the reply begins so */
 bool calm_is_frozen(struct trial *t, uint32_t index);
+void calm_expect_words(struct trial *t, struct bytes reply, const char *words, const char *what); /* a space for each line break */
+void calm_run(struct trial *t, uint32_t index, const char *commands); /* with semicolons between them. None may fail */
 /* The reply lasts until the node's next one. Empty: the run has failed. */
 struct bytes calm_ask(struct trial *t, uint32_t index, const char *format, ...) __attribute__((format(printf, 3, 4)));
 struct bytes calm_reply(struct trial *t, uint32_t index, const char *words); /* to the words that server_send has sent */
 
 /* renames.c */
 void renames_check(struct trial *t);
+
+/* races.c */
+struct race_leaf {
+    struct bytes (*ask)(void *arg, struct bytes words);
+    void *arg;
+    uint32_t upstream;
+};
+void races_check(struct trial *t, const struct race_leaf *leaf); /* `leaf` may be NULL. Else there must be only one group */
 
 /* plans.c */
 void plans_cancel(struct trial *t, uint32_t index);   /* the running plan, if there is one */

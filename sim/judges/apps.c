@@ -14,15 +14,14 @@
 #define STORIES_MAX 1024u
 #define OPEN_STORIES 3u /* of each application; few, so that clients meet */
 #define TICK_US INT64_C(100000)
-#define MEMBERS_MAX ((size_t)4 * WORLD_NODES_MAX)
 
 static const struct {
     const char *prefix;
     void (*judge)(const struct visit *v), (*acts)(const struct visit *v);
-} APP_TABLE[APPS] = {[APP_SESSION] = {"sess", session_judge, session_acts},
-                     [APP_LIMITER] = {"limit", limiter_judge, limiter_acts},
-                     [APP_SETTING] = {"conf", setting_judge, setting_acts},
-                     [APP_FIELD] = {"field", field_judge, field_acts}};
+} APP_TABLE[APPS] = {[APP_SESSION] = {"sess", session_judge, session_acts}, [APP_LIMITER] = {"limit", limiter_judge, limiter_acts},
+                     [APP_SETTING] = {"conf", setting_judge, setting_acts}, [APP_FIELD] = {"field", field_judge, field_acts},
+                     [APP_LOGIN] = {"login", login_judge, login_acts},      [APP_SCORE] = {"best", score_judge, score_acts},
+                     [APP_CLAIM] = {"claim", claim_judge, claim_acts}};
 
 struct apps {
     struct story *stories[STORIES_MAX], *open[APPS][OPEN_STORIES];
@@ -158,7 +157,8 @@ static struct story *story_new(struct run *r, uint32_t index, enum app app) {
     (void)snprintf(s->key, sizeof s->key, "%s:%u", APP_TABLE[app].prefix, r->apps->count);
     s->shard = node_shard_of(world_node(r->world, index), bytes_str(s->key));
     s->shape = items_shape(r);
-    s->life_ms = app == APP_LIMITER && rng_percent(world_rng(r->world), 30) ? LONG_MS : any_life_ms(r);
+    unsigned long_percent = app == APP_LIMITER ? 30 : app >= APP_LOGIN ? 70 : 0;
+    s->life_ms = long_percent && rng_percent(world_rng(r->world), long_percent) ? LONG_MS : any_life_ms(r);
     return s;
 }
 
@@ -180,27 +180,52 @@ static bool await_key(struct run *r, uint32_t index, const struct story *s) {
     return world_node(r->world, index) && !world_stands_still(r->world, index) && makes_promises(world_node(r->world, index));
 }
 
+static void visit(struct run *r, uint32_t index, struct story *s) {
+    struct visit v;
+    if (!await_key(r, index, s) || !visit_begin(r, index, s, &v)) return;
+    APP_TABLE[s->app].judge(&v);
+    if (r->failed || !world_node(r->world, index)) return;
+    uint32_t before = s->count;
+    APP_TABLE[s->app].acts(&v);
+    if (s->count == before) return;
+    if (r->apps->members[index].outcast || (r->swarm.stores && world_node(r->world, index) && !is_known_to_holders(r, s, index)))
+        excuse_story(r, s, EXCUSE_APP_WRITER_GONE);
+}
+
+static bool is_open(const struct story *s) { return s && !s->closed && s->count < DEEDS_MAX - 5; }
+
+/* Further clients come so soon that their writes meet also in a healthy network. */
+static void race(struct run *r, struct story *s) {
+    struct rng *rng = world_rng(r->world);
+    while (rng_percent(rng, 60) && is_open(s) && !r->failed) {
+        int64_t most_us = rng_percent(rng, 50) ? r->swarm.latency_us + r->swarm.batch_us : INT64_C(3000) * DEL_MARGIN_MS;
+        world_run(r->world, world_now_us(r->world) + (int64_t)rng_below(rng, (uint64_t)most_us));
+        apps_tick(r);
+        uint32_t index = (uint32_t)rng_below(rng, world_node_count(r->world));
+        if (!world_node(r->world, index) || world_stands_still(r->world, index)) continue;
+        client_touches(r, index);
+        if (world_node(r->world, index) && makes_promises(world_node(r->world, index))) visit(r, index, s);
+    }
+}
+
 void apps_act(struct run *r, uint32_t index) {
+    static const enum app racing[] = {APP_LOGIN, APP_LOGIN, APP_LOGIN, APP_SCORE, APP_CLAIM};
     struct apps *a = r->apps;
     struct rng *rng = world_rng(r->world);
-    struct visit v;
     if (!world_node(r->world, index) || !makes_promises(world_node(r->world, index))) return;
-    bool of_field = r->swarm.fields && rng_percent(rng, (unsigned)r->swarm.fields);
-    enum app app = of_field ? APP_FIELD : (enum app)rng_below(rng, APP_FIELD + 1);
+    bool races = r->swarm.races && rng_percent(rng, (unsigned)r->swarm.races);
+    bool of_field = !races && r->swarm.fields && rng_percent(rng, (unsigned)r->swarm.fields);
+    enum app app = races      ? racing[rng_below(rng, sizeof racing / sizeof *racing)]
+                   : of_field ? APP_FIELD
+                              : (enum app)rng_below(rng, APP_FIELD + 1);
     if (app == APP_FIELD && !of_field) {
         notices_act(r, a->notices, index, any_life_ms(r));
         return;
     }
     struct story **open = &a->open[app][rng_below(rng, OPEN_STORIES)];
-    if (!*open || (*open)->closed || (*open)->count >= DEEDS_MAX - 5) *open = a->count < STORIES_MAX ? story_new(r, index, app) : NULL;
-    if (!*open || !await_key(r, index, *open) || !visit_begin(r, index, *open, &v)) return;
-    APP_TABLE[app].judge(&v);
-    if (r->failed || !world_node(r->world, index)) return;
-    uint32_t before = v.story->count;
-    APP_TABLE[app].acts(&v);
-    if (v.story->count == before) return;
-    if (a->members[index].outcast || (r->swarm.stores && world_node(r->world, index) && !is_known_to_holders(r, v.story, index)))
-        excuse_story(r, v.story, EXCUSE_APP_WRITER_GONE);
+    if (!is_open(*open)) *open = a->count < STORIES_MAX ? story_new(r, index, app) : NULL;
+    if (*open) visit(r, index, *open);
+    if (races) race(r, *open);
 }
 
 void apps_flush_begins(struct run *r, uint32_t index) {

@@ -21,6 +21,15 @@
     X(swept, "nodes that kept no expired key once all members were reachable")                                                             \
     X(fields_prolonged, "fields that were there after their first expiry")                                                                 \
     X(fields_mortal, "fields of rate limiters that had an expiry after a delete")                                                          \
+    X(logouts_held, "logouts that held against a concurrent update")                                                                       \
+    X(logouts_shown, "deleting nodes that had a void update and did not show it")                                                          \
+    X(logouts_restarted, "logouts that held although their node or the writer had restarted")                                              \
+    X(old_strings, "strings that did not outlive a later DEL which had not seen them")                                                     \
+    X(logins_stayed, "keys and fields that were created beside a concurrent DEL, and stayed")                                              \
+    X(saves, "hashes that were there after concurrent saves by DEL and HSET")                                                              \
+    X(scores, "scores that a later concurrent ZADD with a condition left alone")                                                           \
+    X(claims_refused, "values that a later concurrent NX left alone")                                                                      \
+    X(claims_granted, "values of an NX that stayed after the value before was deleted or had expired")                                     \
     X(excused, "keys of applications that may have been lost with a node")
 
 struct app_counts {

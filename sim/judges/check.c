@@ -586,6 +586,7 @@ struct was {
     uint64_t digest, values;
     struct model_seen *seen;
     uint32_t count;
+    uint32_t mutations; /* in the journal */
     bool is_back; /* node 0 has had this digest again */
 };
 
@@ -614,6 +615,7 @@ static void remember(struct run *r, struct was *was) {
         was[s].digest = gossip_digest(node->gossip, s);
         was[s].values = values_of(node->shards[s]);
         was[s].count = vector_of(node, s, seen);
+        was[s].mutations = journal_count();
         was[s].seen = mem_alloc(was[s].count * sizeof *seen);
         memcpy(was[s].seen, seen, was[s].count * sizeof *seen);
     }
@@ -635,6 +637,14 @@ static bool was_folded(struct run *r, uint32_t shard) {
     return false;
 }
 
+/* A stored DEL may remove a void value that was left over. */
+static uint64_t losers_since(const struct was *was, uint32_t shard) {
+    uint64_t count = 0;
+    for (uint32_t number = was->mutations + 1; number <= journal_count(); number++)
+        count += journal_at(number)->cause == CAUSE_LOSER && journal_at(number)->shard == shard;
+    return count;
+}
+
 /* The shard must have exactly the writes that it had, with the same content. */
 static void compare(struct run *r, const struct was *was, uint32_t shard) {
     const struct node *node = world_node(r->world, 0);
@@ -649,7 +659,7 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
             run_fail(r, 0, "shard %u comes back from the object store with %llu of %llu mutations of n%llu/%llx", shard, (unsigned long long)has,
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
-    if (now > before) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
+    if (now > before + losers_since(was, shard)) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
     bool is_only_folded = was_folded(r, shard) && (was->is_back || values_of(node->shards[shard]) == was->values);
     if (now == before && gossip_digest(node->gossip, shard) != was->digest && !is_only_folded)
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);

@@ -51,23 +51,13 @@ void field_judge(const struct visit *v) {
 
 /* ----------------------------------------------------------------- clients */
 
-struct number {
-    char text[24];
-};
-
-static struct number number(int64_t value) {
-    struct number n;
-    (void)snprintf(n.text, sizeof n.text, "%lld", (long long)value);
-    return n;
-}
-
 static struct bytes count(const struct visit *v) {
-    struct number bit = number((int64_t)deed_bit(v->story->count));
+    struct number bit = number_of((int64_t)deed_bit(v->story->count));
     return client_ask(v->r, v->index, 4, (const char *[]){"HINCRBY", v->story->key, STORY_FIELD, bit.text});
 }
 
 static struct bytes expire(const struct visit *v, int64_t life_ms) {
-    struct number life = number(life_ms);
+    struct number life = number_of(life_ms);
     if (rng_percent(world_rng(v->r->world), 50))
         return client_ask(v->r, v->index, 7, (const char *[]){"HGETEX", v->story->key, "PX", life.text, "FIELDS", "1", STORY_FIELD});
     return client_ask(v->r, v->index, 6, (const char *[]){"HPEXPIRE", v->story->key, life.text, "FIELDS", "1", STORY_FIELD});
@@ -75,7 +65,7 @@ static struct bytes expire(const struct visit *v, int64_t life_ms) {
 
 static void make(const struct visit *v, int64_t life_ms, bool counts) {
     const struct story *s = v->story;
-    struct number life = number(life_ms), bit = number((int64_t)deed_bit(s->count));
+    struct number life = number_of(life_ms), bit = number_of((int64_t)deed_bit(s->count));
     struct bytes reply;
     if (counts) {
         client_ask(v->r, v->index, 1, (const char *[]){"MULTI"});

@@ -96,7 +96,7 @@ int64_t deed_lives_until(const struct story *s, uint32_t number) {
     uint64_t replacing = deeds_of(s, DEED_MAKE | DEED_TERM | DEED_DELETE) & (d->saw | deed_bit(number));
     uint64_t terms = deeds_of(s, DEED_MAKE | DEED_TERM) & ~seen_by(s, replacing);
     uint64_t standing = terms & replacing & ~seen_by(s, deeds_of(s, DEED_MAKE | DEED_TERM | DEED_DELETE));
-    bool winner_decides = s->app == APP_FIELD || s->has_base || !items_add_up(s);
+    bool winner_decides = s->app >= APP_FIELD || s->has_base || !items_add_up(s);
     int64_t until_ms = d->until_ms;
     if (!winner_decides && latest_of(s, standing) >= until_ms) return until_ms;
     for (uint32_t i = 0; i < s->count; i++)
@@ -120,6 +120,8 @@ void items_judge(const struct visit *v) {
         if (SHAPES[s->shape].shows == LAST && standing & deed_bit(i) && v->until_ms == ABSENT) return;
         wanted &= ~deed_bit(i);
     }
+    for (uint32_t i = 0; i < s->count && deletes; i++)
+        if (wanted & deed_bit(i) && deed_may_be_void(s, i)) wanted &= ~deed_bit(i);
     if (!wanted) return;
     if (excuse(EXCUSE_APP_AFTER_DEL, deletes && !v->healed && v->until_ms == ABSENT && !(wanted & makes))) return;
     uint64_t optional = s->has_base && !plain ? makes : 0; /* of concurrent SETs only one counts */

@@ -2,7 +2,9 @@
 
 #include <assert.h>
 
+#include "core/minmax.h"
 #include "lattice/cache/deleted.h"
+#include "lattice/cache/losers.h"
 #include "lattice/cache/repair.h"
 #include "lattice/cache/revival.h"
 #include "lattice/cache/spill_state.h"
@@ -31,7 +33,8 @@ static struct journal {
     journal_listener *listener;
     void *arg;
     enum cause cause;
-    uint64_t deaths; /* when the cause was set */
+    uint64_t deaths;     /* when the cause was set */
+    int64_t deleting_ms; /* while a client's DEL runs: the time of its node */
     struct buf mutations, once_applied[WORLD_NODES_MAX];
     struct sorted keys;
     struct mem_account account;
@@ -55,6 +58,7 @@ enum cause journal_set_cause(enum cause cause) {
     if (!journal.world) return CAUSE_UPKEEP;
     enum cause before = present_cause();
     journal.cause = cause;
+    journal.deleting_ms = 0;
     journal.deaths = world_deaths(journal.world);
     return before;
 }
@@ -96,6 +100,37 @@ bool journal_has_all(const struct node *node, uint64_t key) {
     return true;
 }
 
+bool journal_has_outdated(const struct node *node, uint64_t key) {
+    bool has_later_del = false;
+    JOURNAL_EACH (m, key) {
+        bool is_here = journal_is_applied(m, node);
+        if (is_here ? m->is_outdated : has_later_del) return true;
+        has_later_del |= is_here && m->deleted_ms;
+    }
+    return false;
+}
+
+static bool is_older(const struct mutation *string, const struct mutation *del) {
+    return string->sets && timestamp_ms(string->timestamp) < del->voids_before_ms;
+}
+
+static bool is_far_behind(const struct node *node, const struct mutation *del) {
+    return node_now(node).wall_ms + CLOCK_AHEAD_MS_MAX < del->voids_before_ms;
+}
+
+/* A string loses against a concurrent DEL if it is older than that DEL, or than a string that the DEL has seen. */
+static void find_outdated(const struct node *node, struct mutation *new) {
+    if (new->deleted_ms) new->voids_before_ms = new->deleted_ms - DEL_MARGIN_MS;
+    for (const struct mutation *m = journal_at(new->earlier); m && new->deleted_ms; m = journal_at(m->earlier))
+        if (m->sets && journal_is_applied(m, node)) new->voids_before_ms = max_i64(new->voids_before_ms, timestamp_ms(m->timestamp));
+    for (const struct mutation *m = journal_at(new->earlier); m && (new->sets || new->deleted_ms); m = journal_at(m->earlier)) {
+        struct mutation *earlier = (struct mutation *)(void *)journal.mutations.data + m->number - 1;
+        if (is_older(new, m) && (!journal_is_applied(m, node) || excuse(EXCUSE_WRITE_WRONG_CLOCK, is_far_behind(node, m))))
+            new->is_outdated = true;
+        if (is_older(m, new) && !journal_is_applied(m, node)) earlier->is_outdated = true;
+    }
+}
+
 static bool lacks_eviction(const struct node *node, const struct key_entry *key) {
     for (const struct mutation *m = journal_at(key->last_eviction); m; m = journal_at(m->earlier_eviction))
         if (!journal_is_applied(m, node)) return true;
@@ -110,6 +145,7 @@ static void add(const struct node *node, struct mutation m) {
     key->last = m.number = journal_count() + 1;
     if (m.cause == CAUSE_EVICTION || lacks_eviction(node, key)) key->evicted = m.number;
     if (m.cause == CAUSE_EVICTION) key->last_eviction = m.number;
+    find_outdated(node, &m);
     buf_put(&journal.mutations, &m, sizeof m);
     if (journal.listener) journal.listener(journal.arg, node, &m);
 }
@@ -176,6 +212,8 @@ static void note_record(const struct shard *shard, const struct record *record) 
     m.cause = record->cause ? CAUSE_EVICTION : present_cause();
     m.deletes = record->field_hash == KIND_KEY;
     m.increments = record->field_hash == KIND_STRING_INC;
+    m.sets = record->field_hash == KIND_STRING;
+    m.deleted_ms = m.deletes && m.cause == CAUSE_COMMAND ? journal.deleting_ms : 0;
     struct memory *caller = memory_switch(NULL);
     add(node, m);
     memory_switch(caller);
@@ -186,6 +224,8 @@ static void note_record(const struct shard *shard, const struct record *record) 
 WRAPPED(records_add);
 WRAPPED(records_add_bare);
 WRAPPED(shard_reset);
+WRAPPED(shard_remove);
+WRAPPED(losers_remove);
 WRAPPED(shard_evict);
 WRAPPED(shard_cull_record);
 WRAPPED(spill_cull_any);
@@ -212,6 +252,13 @@ void __wrap_shard_reset(struct shard *shard, uint32_t self) {
     if (journal_owner_of(shard, &index)) note_applied(index, shard);
     memory_switch(caller);
     __real_shard_reset(shard, self);
+}
+
+bool __wrap_shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason reason, int64_t now_ms) {
+    journal.deleting_ms = reason == REMOVAL_DELETED && shard_level(shard) >= LEVEL_MARKED_DELETES ? now_ms : 0;
+    bool was_there = __real_shard_remove(shard, ref, reason, now_ms);
+    journal.deleting_ms = 0;
+    return was_there;
 }
 
 size_t __wrap_shard_evict(struct shard *shard, const struct eviction *how, struct rng *rng, uint64_t bytes, int64_t now_ms) {
@@ -247,6 +294,12 @@ size_t __wrap_shard_expire_early(struct shard *shard, uint64_t bytes, int64_t no
 void __wrap_repair_lifetimes(struct shard *shard, int64_t now_ms) {
     enum cause before = journal_set_cause(CAUSE_UPKEEP);
     __real_repair_lifetimes(shard, now_ms);
+    journal_set_cause(before);
+}
+
+void __wrap_losers_remove(struct shard *shard, int64_t now_ms) {
+    enum cause before = journal_set_cause(CAUSE_LOSER);
+    __real_losers_remove(shard, now_ms);
     journal_set_cause(before);
 }
 

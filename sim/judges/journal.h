@@ -8,7 +8,13 @@
 
 #include "sim/world/world.h"
 
-enum cause { CAUSE_UPKEEP, CAUSE_COMMAND, CAUSE_EVICTION, CAUSE_RESYNC /* a delete that a node repeats after its resync */ };
+enum cause {
+    CAUSE_UPKEEP,
+    CAUSE_COMMAND,
+    CAUSE_EVICTION,
+    CAUSE_RESYNC, /* a delete that a node repeats after its resync */
+    CAUSE_LOSER,  /* the removal of a write that has lost against a DEL or an earlier value */
+};
 
 struct mutation {
     uint32_t number;                    /* from 1 on, in the order of time */
@@ -18,7 +24,14 @@ struct mutation {
     uint64_t counter, key, timestamp;
     enum cause cause;
     bool deletes, increments; /* the whole key; a string */
+    bool sets;                /* a string */
+    int64_t deleted_ms;       /* of a client's DEL at format level 3: the time of its node. Else 0 */
+    int64_t voids_before_ms;  /* such a DEL wins against concurrent strings that are older */
+    bool is_outdated;         /* it sets such a string */
 };
+
+#define DEL_MARGIN_MS 20 /* the manual promises no order of a DEL and a write that are closer than this */
+static inline int64_t timestamp_ms(uint64_t timestamp) { return (int64_t)(timestamp >> 16); }
 
 /* The listener may be NULL. It is called after each mutation, inside the node's code, with the simulator's memory. */
 typedef void journal_listener(void *arg, const struct node *node, const struct mutation *m);
@@ -37,6 +50,8 @@ const struct mutation *journal_last(uint64_t key);
 struct bytes journal_name(const struct mutation *m, const struct node *node); /* of its key; empty: this node lacks it */
 bool journal_is_applied(const struct mutation *m, const struct node *node);
 bool journal_has_all(const struct node *node, uint64_t key);
+/* The node has an outdated string, or has a DEL without an earlier write, which may have replaced an older string. */
+bool journal_has_outdated(const struct node *node, uint64_t key);
 
 /* The node has run FLUSHALL, or else FLUSHDB in database 0. */
 void journal_note_flush(const struct node *node, bool of_all);

@@ -12,10 +12,13 @@ static void put_text(struct buf *out, struct bytes text) {
     for (size_t i = 0; i < text.len && i < SHOWN_BYTES; i++) buf_put_byte(out, isprint(text.data[i]) ? text.data[i] : '.');
 }
 
-/* (writer:counter@time/marks) */
+/* (writer:counter@time/marks), with u for an update and x for an NX */
 static void put_origin(struct buf *out, const struct shard *shard, struct dot dot, uint64_t clock) {
-    buf_printf(out, "(n%llu:%llu@%lld/%u)", (unsigned long long)replicas_id(shard->config.replicas, dot_replica(dot)).node - 1,
-               (unsigned long long)dot_counter(dot), (long long)(clock_ms(clock) % SHOWN_MS), (unsigned)(clock >> MARKS_SHIFT));
+    buf_printf(out, "(n%llu:%llu@%lld/%u%s)", (unsigned long long)replicas_id(shard->config.replicas, dot_replica(dot)).node - 1,
+               (unsigned long long)dot_counter(dot), (long long)(clock_ms(clock) % SHOWN_MS), (unsigned)(clock >> MARKS_SHIFT),
+               is_update_clock(clock) ? "u"
+               : is_add_clock(clock)  ? "x"
+                                      : "");
 }
 
 static void put_element(struct shard *shard, struct handle *handle, void *out) {

@@ -168,11 +168,18 @@ static bool was_flushed(const struct model *m, const struct model_cut *cut, cons
  * and forgotten. Until it learns that it was declared gone, it goes on adding to them. */
 static bool is_brought_back(const struct model_op *a, const struct model_cut *cut) { return KINDS[a->kind].adds_up && a->at.node == cut->node; }
 
+static bool has_past_of(const struct model_cut *cut, const struct model_op *b) {
+    for (uint32_t i = 0; i < b->had_count; i++)
+        if (b->had[i] > (i < cut->count ? cut->upto[i] : 0)) return false;
+    return true;
+}
+
 /* Is the write surely gone because b removed it? Not if b removed an increment that had been reset before, and the node may not know of
- * that earlier reset. */
+ * that earlier reset. An outdated SET may have been removed before b, too. */
 static bool is_gone_by(const struct model *m, const struct model_cut *cut, const struct model_op *b, size_t number) {
     if (!in_cut(b, cut) || !took(b, number)) return false;
     if (cut->behind && is_brought_back(&m->ops[number], cut)) return false;
+    if (m->ops[number].outdated && !has_past_of(cut, b)) return false;
     return !took_dead(b, number) || !cut->lacks_resets;
 }
 
@@ -182,7 +189,7 @@ static bool races_eviction(const struct model *m, const struct model_op *a) {
     return false;
 }
 
-static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {
+static enum life life_if_valid(const struct model *m, const struct model_cut *cut, size_t number) {
     const struct model_op *a = &m->ops[number];
     enum life life = a->dropped ? OPEN : LIVES;
     if (!in_cut(a, cut)) return GONE;
@@ -194,7 +201,7 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
         const struct model_op *b = &m->ops[later->at[k].number];
         if (b->shard != a->shard || !removes(b, a)) continue;
         if (is_gone_by(m, cut, b, number)) {
-            if (!took_dead(b, number)) m->gone_by[number] = later->at[k].number;
+            if (!took_dead(b, number) && !a->outdated) m->gone_by[number] = later->at[k].number;
             return GONE;
         }
         bool is_coming = !KINDS[b->kind].takes_away && !in_cut(b, cut);
@@ -204,6 +211,11 @@ static enum life life(const struct model *m, const struct model_cut *cut, size_t
         if (life == LIVES && had(b, a) && (in_cut(b, cut) || was_seen(m, cut, b))) life = OPEN;
     }
     return life == LIVES && races_eviction(m, a) ? OPEN : life;
+}
+
+static enum life life(const struct model *m, const struct model_cut *cut, size_t number) {
+    enum life life = life_if_valid(m, cut, number);
+    return life == LIVES && m->ops[number].outdated ? OPEN : life;
 }
 
 static struct model_cut before_of(const struct model_op *b) {
@@ -217,7 +229,7 @@ static bool takes(const struct model *m, const struct model_op *b, size_t number
     /* A replica's new write to an element always replaces its own older ones. But a SET writes only the string, no field or member. */
     bool own = a->at.node == b->at.node && a->at.incarnation == b->at.incarnation &&
                !(b->kind == MODEL_SET && is_of_field(a->kind));
-    return own || KINDS[a->kind].adds_up || b->key == MODEL_KEYS || life(m, &before, number) == LIVES;
+    return own || KINDS[a->kind].adds_up || b->key == MODEL_KEYS || life_if_valid(m, &before, number) == LIVES;
 }
 
 /* Is the write an increment that had been reset before b removed it? */
@@ -263,6 +275,13 @@ void model_drop(struct model *m, const struct model_op *like) {
     }
 }
 
+void model_outdate(struct model *m, uint32_t key, struct model_seen at) {
+    for (size_t n = 0; n < m->of_key[key].count; n++) {
+        struct model_op *op = &m->ops[m->of_key[key].at[n].number];
+        op->outdated |= op->kind == MODEL_SET && op->at.node == at.node && op->at.incarnation == at.incarnation && op->at.counter == at.counter;
+    }
+}
+
 static bool is_claimed(const struct model_op *a, const struct model_seen *claims, uint32_t count) {
     for (uint32_t i = 0; i < count; i++)
         if (claims[i].counter == a->at.counter && claims[i].incarnation == a->at.incarnation && claims[i].node == a->at.node) return true;
@@ -276,7 +295,7 @@ static bool was_removed(const struct model *m, size_t number) {
         const struct model_op *b = &m->ops[later->at[k].number];
         if (b->shard == a->shard && removes(b, a) && had(b, a)) return true;
     }
-    return races_eviction(m, a);
+    return a->outdated || races_eviction(m, a);
 }
 
 const struct model_op *model_unfounded(struct model *m, const struct model_cut *cut, const struct model_seen *claims, uint32_t count,

@@ -6,8 +6,9 @@
  *   - A write that removes (DEL, SREM, a SET of an existing key) removes exactly what its node showed at that time.
  *   - All other writes in the cut are there.
  *
- * For example, n0 sets a key, and n1 deletes it before it has seen that SET. Then the key is there on all nodes in the end. If several
- * concurrent SETs are there, the one with the latest timestamp wins. Eviction is a DEL that may also remove concurrent writes.
+ * For example, n0 adds a member, and n1 deletes the set before it has seen that SADD. Then the member is there on all nodes in the end. If
+ * several concurrent SETs are there, the one with the latest timestamp wins. Eviction is a DEL that may also remove concurrent writes.
+ * A SET that is older than a concurrent DEL is outdated (journal.h), and may be there or not. logins.c demands that it goes.
  *
  * A write is "open" if the model allows both that it is there and that it is not. There are two reasons:
  *
@@ -68,7 +69,8 @@ struct model_op {
     uint32_t removed_count;
     uint32_t *dead; /* the increments in `removed` that another write had already reset; sorted */
     uint32_t dead_count;
-    bool dropped; /* see model_drop */
+    bool dropped;  /* see model_drop */
+    bool outdated; /* see model_outdate */
 };
 
 struct model;
@@ -79,6 +81,9 @@ void model_add(struct model *m, struct model_op op);
 
 /* A node has dropped the increments with this kind, key and field, of one replica up to like->at. They are open from now on. */
 void model_drop(struct model *m, const struct model_op *like);
+
+/* The SET with this key and dot is older than a concurrent DEL. */
+void model_outdate(struct model *m, uint32_t key, struct model_seen at);
 
 /* The writes to one shard that a node has applied. */
 struct model_cut {

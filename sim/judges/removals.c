@@ -1,4 +1,4 @@
-/* Tells the judges which keys were removed although no client named them: by a flush, or by eviction.
+/* Tells the judges which keys were removed although no client named them: by a flush, by eviction, or by a DEL that had not seen them.
  *
  * An eviction counts only in runs that may need one (swarm_deletes). In other runs with limits, a node without one is always there, so the
  * judges go on demanding each key. */
@@ -52,9 +52,16 @@ static void note_repeated_delete(struct run *r, const struct node *node, const s
     if (op.key != MODEL_KEYS) model_add(r->model, op);
 }
 
+static void note_outdated(struct run *r, const struct node *node, const struct mutation *del) {
+    uint32_t key = model_key_of(r, node, del->key);
+    for (const struct mutation *m = del; m && key != MODEL_KEYS; m = journal_at(m->earlier))
+        if (m->is_outdated) model_outdate(r->model, key, (struct model_seen){m->by.node, m->by.incarnation, m->counter});
+}
+
 void removals_note(struct run *r, const struct node *node, const struct mutation *m) {
     struct model_seen seen[ORIGINS_MAX];
     if (m->cause == CAUSE_RESYNC && m->deletes && was_ever_deleted(m)) note_repeated_delete(r, node, m);
+    if (m->deleted_ms) note_outdated(r, node, m);
     if (m->cause != CAUSE_EVICTION || !swarm_deletes(&r->swarm)) return;
     struct model_op op = {MODEL_DEL, model_key_of(r, node, m->key), .shard = m->shard, .seen = seen, .evicts = true};
     r->counts.evictions++;

@@ -26,13 +26,6 @@ static bool read_value(const struct visit *v, struct value *out) {
     return false;
 }
 
-static uint64_t concurrent_with(const struct story *s, uint32_t number) {
-    uint64_t others = 0;
-    for (uint32_t i = 0; i < s->count; i++)
-        if (i != number && !(s->deeds[number].saw & deed_bit(i)) && !(s->deeds[i].saw & deed_bit(number))) others |= deed_bit(i);
-    return others;
-}
-
 static void judge_shown(const struct visit *v) {
     const struct story *s = v->story;
     struct value value;
@@ -57,10 +50,13 @@ static void judge_absent(const struct visit *v) {
     const struct story *s = v->story;
     const struct swarm *swarm = &v->r->swarm;
     uint64_t standing = deeds_of(s, DEED_MAKE | DEED_CHANGE) & ~seen_by(s, UINT64_MAX);
+    uint64_t valid = standing;
     bool has_rival = false;
     int64_t last_ms = 0, much_ms = CLOCKS_AGREE_MS + 2 * (swarm->latency_us / 1000 + (swarm->slows ? SLOW_MS : 0));
-    for (uint32_t i = 0; i < s->count; i++)
-        if (standing & deed_bit(i)) last_ms = s->deeds[i].at_ms;
+    for (uint32_t i = 0; i < s->count; i++) {
+        if (standing & deed_bit(i) && deed_may_be_void(s, i)) valid &= ~deed_bit(i);
+        if (valid & deed_bit(i)) last_ms = s->deeds[i].at_ms;
+    }
     for (uint32_t i = 0; i < s->count; i++) {
         const struct deed *d = &s->deeds[i];
         if (!(standing & deed_bit(i)) || (clocks_are_right(v->r) && d->at_ms + much_ms < last_ms)) continue;
@@ -68,7 +64,7 @@ static void judge_absent(const struct visit *v) {
         has_rival |= d->kind == DEED_CHANGE && d->until_ms != NEVER && concurrent_with(s, i); /* limiters.c judges these */
     }
     if (excuse(EXCUSE_APPEND_OTHER_EXPIRY, has_rival)) return;
-    if (standing) visit_fails(v, "has ended, though its last writer has not asked for that");
+    if (valid) visit_fails(v, "has ended, though its last writer has not asked for that");
 }
 
 void setting_judge(const struct visit *v) {

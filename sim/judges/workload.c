@@ -110,6 +110,7 @@ static void model_write(struct run *r, uint32_t index) {
     r->counts.in_doubt += was_in_doubt(reply);
     r->counts.unanswered += was_lost(reply);
     op.timestamp = wrote->timestamp;
+    op.outdated = wrote->is_outdated;
     if (!was_lost(reply) && (int64_t)(op.timestamp >> 16) < node_now(node).wall_ms) run_fail(r, index, "%s has a timestamp from the past", argv[0]);
     record_op(r, node, op, 0, wrote->counter, seen, vector_of(node, op.shard, seen));
 }
@@ -245,7 +246,7 @@ static const struct other *pick_sketch(struct run *r) {
 static const struct other STREAMS[] = {
     {0, {"XADD", "X", "*", "V", "V"}}, {0, {"XADD", "X", "*", "V", "V"}}, {0, {"XADD", "X", "MAXLEN", "5", "*", "V", "V"}}, {0, {"XADD", "X", "I", "V", "V"}},
     {IF, {"XDEL", "X", "I", "I", "I"}}, {IF, {"XTRIM", "X", "MAXLEN", "3"}}, {IF, {"XTRIM", "X", "MINID", "I"}}, {IF | COPIES, {"COPY", "X", "X", "REPLACE"}},
-    {COPIES, {"RENAME", "X", "X"}}, {0, {"XSETID", "X", "I"}}, {IF, {"DEL", "X"}},
+    {COPIES, {"RENAME", "X", "X"}}, {0, {"XSETID", "X", "I"}}, {0, {"DEL", "X"}},
     {0, {"XGROUP", "CREATE", "X", "g1", "0", "MKSTREAM"}}, {0, {"XGROUP", "CREATE", "X", "g2", "$"}}, {0, {"XGROUP", "SETID", "X", "g1", "I"}},
     {IF, {"XGROUP", "DESTROY", "X", "g2"}}, {0, {"XGROUP", "DELCONSUMER", "X", "g1", "V"}}, {0, {"XREADGROUP", "GROUP", "g1", "V", "STREAMS", "X", ">"}},
     {0, {"XREADGROUP", "GROUP", "g2", "V", "STREAMS", "X", ">"}}, {0, {"XREADGROUP", "GROUP", "g1", "V", "STREAMS", "X", ">"}},

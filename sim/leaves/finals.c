@@ -169,6 +169,8 @@ static void check_lost_member(struct edge *e, struct sim_leaf *l) {
     expect(l, sim_leaf_ask(l, "INCR item:count"), e->swarm->leaf_waits ? ":3" : ":4", when);
 }
 
+static struct bytes ask_for_race(void *leaf, struct bytes words) { return sim_leaf_ask(leaf, "%.*s", (int)words.len, words.data); }
+
 /* -------------------------------------------------------- memory and rights */
 
 static void restart(struct edge *e, struct sim_leaf *l) {
@@ -223,6 +225,7 @@ void edge_finals_check(struct edge *e) {
     if (e->swarm->groups == 1 && e->trial->nodes > 1 && e->swarm->gone_ms > SETTLE_US / 1000) check_lost_member(e, l);
     edge_choice_pin(l);
     edge_check_large(e, l);
+    if (e->swarm->groups == 1) races_check(e->trial, &(struct race_leaf){ask_for_race, l, l->upstream});
     pry(e, l);
     check_deleted_user(e, l);
 }

@@ -29,6 +29,19 @@
     X(APP_WRITE_LOST)                                                                                                                      \
     X(APP_WRITER_GONE)                                                                                                                     \
     X(APP_AFTER_DEL)                                                                                                                       \
+    X(STRING_OF_TRANSACTION)                                                                                                               \
+    X(UPDATE_OF_OTHER_VALUE)                                                                                                               \
+    X(UPDATE_SOON_AFTER_DEL)                                                                                                               \
+    X(UPDATE_NOT_MARKED)                                                                                                                   \
+    X(UPDATE_BESIDE_NEW_VALUE)                                                                                                             \
+    X(UPDATE_LONG_AFTER_DEL)                                                                                                               \
+    X(UPDATE_FROM_STORAGE)                                                                                                                 \
+    X(DEL_AMONG_STRANGERS)                                                                                                                 \
+    X(DEL_FORGOTTEN)                                                                                                                       \
+    X(VOID_BESIDE_GHOST)                                                                                                                   \
+    X(DEL_WRONG_CLOCK)                                                                                                                     \
+    X(WRITE_WRONG_CLOCK)                                                                                                                   \
+    X(NX_WITHOUT_ITS_NODE)                                                                                                                 \
     X(SESSION_OUTLIVES)                                                                                                                    \
     X(APPEND_OTHER_EXPIRY)                                                                                                                 \
     X(EVENTS_TIME_STEP)                                                                                                                    \

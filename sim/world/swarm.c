@@ -412,6 +412,7 @@ static void pick_fields(uint64_t seed, struct swarm *s) {
     struct rng rng;
     rng_seed(&rng, seed ^ 0xf1e1d);
     s->fields = rng_percent(&rng, 50) ? 20 + upto(&rng, 30) : 0;
+    s->races = rng_percent(&rng, 60) ? 20 + upto(&rng, 50) : 0;
 }
 
 static void pick_large(uint64_t seed, struct swarm *s) {
@@ -670,7 +671,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (!out->groups || !out->disks) out->saves = 0;
     if (out->voters) expect_voters(out);
     if (out->caps) out->strands = 1;
-    if (!out->apps) out->fields = 0;
+    if (!out->apps) out->fields = out->races = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
     if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */

@@ -108,6 +108,7 @@
     X(budget, 0, 1 << 30, "the least budget for bookkeeping of nodes without a limit; 0: the usual one")                                   \
     X(apps, 0, 100, "percent of commands of applications: sessions, rate limiters, settings; then at most one clock is wrong")      \
     X(fields, 0, 100, "percent of the commands of applications that use fields with expiries")                                      \
+    X(races, 0, 100, "percent of the commands of applications that race: logouts, best scores, NX")                                 \
     X(upgrade, 0, 100, "percent of the commands after which an operator upgrades; 0: nodes start at the highest format level")      \
     X(founds, 0, 1, "1: nodes that start at the first format level take the highest by themselves if the cluster is new")           \
     X(revokes, 0, 100, "percent of commands that revoke keys, or write or read such keys")                                          \

@@ -27,7 +27,7 @@ class Unclear(Exception):
 
 
 def binary(test):
-    return "anneal-sim" if test in ("simulator", "simulated groups", "simulated SSDs", "simulated leaves", "kept seeds") else "test/unit/" + test
+    return "anneal-sim" if test.startswith("simulat") or test == "kept seeds" else "test/unit/" + test
 
 
 def commands(test, program, seeds):
@@ -38,6 +38,10 @@ def commands(test, program, seeds):
         return [[program, "--groups", "3", "--seeds", str(seeds), "--ops", "1000", "--stop"]]
     if test == "simulated leaves":
         return [[program, "--leaf_nodes", "3", "--seeds", str(seeds), "--ops", "500", "--stop"]]
+    if test == "simulated races":
+        races = [program, "--apps", "90", "--races", "100", "--groups", "0", "--seeds", str(seeds), "--stop"]
+        only_cuts = "--nodes 3 --cuts 200 --disks 0 --stores 0 --rooms 0 --caps 0 --crashes 0 --latency_us 3000 --pause_us 5000"
+        return [[*races, "--ops", "600", *only_cuts.split()], [*races, "--ops", "1000"]]
     if test == "simulated SSDs":
         return [[program, "--groups", "1", "--ssds", "200000", "--disks", "1", "--sync", "2", "--power", "80", "--rots", "0", "--ssd_rots", "0",
                  "--rewrite_bytes", "500", "--crashes_all", "6", "--seeds", str(seeds), "--ops", "1000", "--stop"]]

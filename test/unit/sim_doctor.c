@@ -51,6 +51,7 @@ static void remove_unasked(unsigned index, bool evicts) {
 
 enum story {
     LOGOUT_AND_SAVE,
+    LOGOUT_AND_ADD, /* a new field outlives the DEL, while a save is void */
     INVALIDATION_AND_FILL,
     LOGOUT_AND_EXTEND,
     REVOKE_AND_SAVE,
@@ -65,7 +66,7 @@ enum story {
 /* Returns true if a logout was undone. */
 static bool play(enum story story, unsigned round, unsigned writer) {
     unsigned other = (writer + 1 + draw(NODES - 1)) % NODES;
-    bool as_hash = draw(2);
+    bool as_hash = draw(2) || story == LOGOUT_AND_ADD;
     snprintf(key, sizeof key, "%s:%u", story == INVALIDATION_AND_FILL ? "page" : "sess", round);
     save(draw(NODES), as_hash);
     settle(3);
@@ -79,6 +80,8 @@ static bool play(enum story story, unsigned round, unsigned writer) {
     for (unsigned i = 0; story == ONLY_SAVES && i < 20; i++) save(draw(NODES), as_hash), pass(draw(500));
     if (story == LOGOUT_AND_EXTEND)
         ASK(writer, "EXPIRE", key, "7200");
+    else if (story == LOGOUT_AND_ADD)
+        ASK(writer, "HSET", key, "cart", "1");
     else
         save(writer, as_hash);
     settle(3);
@@ -103,9 +106,9 @@ static void undone_logouts_are_found_exactly_and_the_line_ends_them(void **state
                 ASK(i, "CONFIG", "RESETSTAT");
             }
         }
-        assert_true(play(LOGOUT_AND_SAVE, ROUNDS, 0));
+        assert_true(play(LOGOUT_AND_ADD, ROUNDS, 0));
         follow_advice(0, "final-deletes");
-        assert_false(play(LOGOUT_AND_SAVE, ROUNDS + 1, 0));
+        assert_false(play(LOGOUT_AND_ADD, ROUNDS + 1, 0));
         close_cluster();
     }
 }
