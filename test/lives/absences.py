@@ -33,14 +33,18 @@ def keep_apart(life, home, far, seconds=0, operate=lambda: None):
     """Both sides have users."""
     def meanwhile():
         visit(life, home, baskets.prolong)
+        visit(life, home, lambda client: races.act(client, 'home'))
         life.go_on(TTL_S + 2 * SLACK_S)
+        visit(life, far, lambda client: races.act(client, 'far'))
         visit(life, far, baskets.use_far)
         operate()
 
-    baskets = life.applications['basket']
+    baskets, races = life.applications['basket'], life.applications['race']
     visit(life, home, baskets.fill)
+    visit(life, home, races.fill)
     life.sync()
     life.cut_off([far], max(0.5, seconds - TTL_S - 2 * SLACK_S), meanwhile)
+    life.sync()  # see is_everywhere in apps/races.py
 
 
 def member_apart(life, rng):

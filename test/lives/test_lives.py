@@ -873,6 +873,23 @@ def test_a_basket_has_the_changes_of_both_sides(tale, kinds, fields, faults):
     assert tale.faults() == faults
 
 
+@pytest.mark.parametrize('story, value, faults', [
+    ('logout', None, set()), ('logout', 'saved', {'logout undone'}), ('old-string', None, set()), ('old-string', 'ann', {'delete undone'}),
+    ('new-login', 'ben', set()), ('new-login', None, {'write lost'}), ('cart', ['pen'], set()), ('cart', None, {'write lost'}),
+    ('score', '20', set()), ('score', '10', {'best score lost'}), ('name', 'ann', set()), ('name', 'ben', {'earlier value replaced'})])
+def test_a_race_in_a_partition_ends_as_promised(tale, story, value, faults):
+    key, is_filled = f'race:{story}:1', story not in ('old-string', 'name')
+    if is_filled:
+        tale.ask(0, 'a', 'fill', key, None)
+    tale.sync(1)
+    tale.ask(2, 'a', 'home', key, FOUND if is_filled else None)
+    tale.ask(8, 'b', 'far', key, FOUND if is_filled else None)
+    tale.sync(10)
+    tale.sync(11)
+    tale.ask(12, 'a', 'read', key, value and Seen(value, None))
+    assert tale.faults() == faults
+
+
 # ----------------------------------------------------------------- excuses
 
 @pytest.mark.parametrize('maxmemory, outages, kind, reply, name', [

@@ -18,6 +18,7 @@ from collections import defaultdict, namedtuple
 
 SETTLE_S = 5.0  # what a node pulled from its peers is in its log within a second of its own time; it may have been stopped
 TIMES_APART_S = 0.02  # a node follows its clock in steps of 10 ms, so two nodes on one clock may differ by twice that
+DEL_MARGIN_S = 0.02  # a string that is older than a DEL by more than this does not outlive it
 
 # By `done`, the process `target` had all that another one had at `sent`.
 Copy = namedtuple('Copy', 'sent done target')
@@ -245,13 +246,19 @@ def member_reads(ops):
 
 # ---------------------------------------------------------------- registers
 
+def may_remove(delete, write):
+    """A string that is older than a deleted value goes, too. By its node's clock, it may be so although it came after the DEL."""
+    is_near = delete.start is not write.start and '/' not in write.name
+    return delete.done is None or delete.done + TIMES_APART_S * is_near > write.sent
+
+
 def register_value(value, writes, stays):
     """Faults of a value that is shown, None for nothing, given all writes that may have been seen."""
     writes = [op for op in writes if not refused(op)]
     if value is None:
         dels = [op for op in writes if op.kind == 'del']
         for op in writes:
-            if op.kind == 'set' and stays(op) and not any(d.done is None or d.done > op.sent for d in dels):
+            if op.kind == 'set' and stays(op) and not any(may_remove(d, op) for d in dels):
                 return [('lost', f'nothing there, and nobody has deleted since {op}')]
         return []
     source = next((op for op in writes if op.kind == 'set' and op.value == value), None)
@@ -269,11 +276,18 @@ def lost_to_earlier(value, writes, sure):
     winner = next((op for op in writes if op.kind == 'set' and acknowledged(op) and op.value == value), None)
     later = [op for op in writes if winner and op.kind == 'set' and op in sure and op.sent > winner.done]
     deletes = [op for op in writes if op.kind == 'del' and not refused(op)]
-    return [(winner, op) for op in later if all(d.done is not None and d.done < op.sent for d in deletes)]
+    return [(winner, op) for op in later if not any(may_remove(d, op) for d in deletes)]
+
+
+def outlived_deletes(value, writes, sure):
+    """Faults of a string that stays although a DEL came later, on whichever node. HDEL removes only what its node has."""
+    winner = next((op for op in writes if op.kind == 'set' and acknowledged(op) and op.value == value and '/' not in op.name), None)
+    return [('resurrected', f'{winner} has outlived {op}') for op in writes
+            if winner and op.kind == 'del' and op in sure and op.sent - winner.done > DEL_MARGIN_S + TIMES_APART_S][:1]
 
 
 def final_register(value, writes, sure):
-    return register_value(value, writes, lambda op: op in sure) or [
+    return register_value(value, writes, lambda op: op in sure) or outlived_deletes(value, writes, sure) or [
         ('order', f'{winner} has won over {op}') for winner, op in lost_to_earlier(value, writes, sure) if op.sent - winner.done > TIMES_APART_S][:1]
 
 

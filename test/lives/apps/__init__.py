@@ -15,6 +15,7 @@ from apps.logins import Logins
 from apps.pages import Pages
 from apps.photos import Photos
 from apps.prices import Prices
+from apps.races import Races
 from apps.records import Records
 from apps.sessions import Sessions
 from apps.settings import Settings
@@ -22,7 +23,7 @@ from apps.tiers import Tiers
 from apps.uploads import Uploads
 from apps.visitors import Visitors
 
-ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets)
+ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets, Races)
 WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
 WITH_LRU = (Visitors,)  # it begins with the limits too, on nodes of ordinary size
 WITH_LEVEL_2 = (Devices, LargeRenames)  # they begin when the cluster has that format level

@@ -67,7 +67,7 @@ class Prices(Application):
 
 
 def outdates(history: Any, change: Any, write: Any) -> bool:
-    """Whether a node that has the change shows the write no more. DEL removes only what its node has, and clocks order two SETs."""
+    """Whether a node that has the change shows the write no more. A DEL removes at once what its node has. Clocks order two SETs."""
     if change.kind == 'revoke' or history.knows(change, write):
         return True
     return change.kind != 'del' and write.ran_by + write.lag_s + change.lag_s + history.slack_s < change.sent
