@@ -4,9 +4,14 @@ import dataclasses
 import threading
 import time
 
-MISSED, LOST, UNDONE, WRONG_USER, UNAVAILABLE = FAULTS = (
-    'missed logins', 'sessions lost', 'logouts undone', 'pages of another user', 'errors without a cause')
+MISSED, LOST, UNDONE, UNDONE_BY_NEXT, UNDONE_BY_LONG_NEXT, UNDONE_BY_SLOW, LOST_ITEM, WRONG_USER, UNAVAILABLE = FAULTS = (
+    'missed logins', 'sessions lost', 'logouts undone without a request', 'logouts undone by the next request',
+    'logouts undone by a next request that outlasts one way', 'logouts undone by a slow request', 'additions to carts lost',
+    'pages of another user', 'errors without a cause')
+NEXT, NEXT_FOUND, NEXT_ACROSS_CUT, ITEMS = SAMPLES = (
+    'next requests after a logout', 'of these, still found the session', 'of these, across the cut', 'additions to deleted carts')
 ACROSS_CUT, INTERRUPTED = 'new logins unknown across the cut', 'errors from the outage'
+NOT_ASKED = 'missed logins under names without "sess"'
 
 
 @dataclasses.dataclass
@@ -17,6 +22,7 @@ class Session:
     home: str
     phase: str
     has_ended: bool = False
+    undone: str = UNDONE  # the verdict if it is back after its end
 
 
 def verdict(session, shown, region, phase, cut_off):
@@ -24,7 +30,7 @@ def verdict(session, shown, region, phase, cut_off):
     if shown not in (session.user, 'guest'):
         return WRONG_USER
     if session.has_ended:
-        return UNDONE if shown == session.user else None
+        return session.undone if shown == session.user else None
     if shown == session.user:
         return None
     if session.phase != phase:
@@ -41,10 +47,11 @@ class Tally:
             self.cases[kind, phase].append(f'{time.strftime("%T")} {text}')
 
     def report(self, phase):
-        """Lines with the count of each kind, and the first cases of each fault."""
+        """Lines with the count of each kind, and of each fault by library, and its first cases."""
         for (kind, its_phase), texts in self.cases.items():
             if its_phase == phase:
-                yield f'{kind}: {len(texts)}'
+                libraries = collections.Counter(text.split()[1][:-1] for text in texts if text.split()[1].endswith(':'))
+                yield f'{kind}: {len(texts)}' + ''.join(f', {name} {count}' for name, count in libraries.items() if kind in FAULTS)
                 yield from ['  ' + text for text in texts[:5] if kind in FAULTS]
 
     def total(self, *kinds):

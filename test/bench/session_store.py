@@ -20,10 +20,10 @@ from session_probes import MISSES_PER_S, Probes  # noqa: E402
 from session_users import KINDS, Users  # noqa: E402
 from sessions import websites  # noqa: E402
 from sessions.libraries import LIBRARIES  # noqa: E402
-from sessions.stores import REGIONS, Anneal, Broken, Redis, far, servers  # noqa: E402
+from sessions.stores import REGIONS, Anneal, AnnealWithoutOptions, Broken, Redis, far, servers  # noqa: E402
 from network import make_network  # noqa: E402
 
-SYSTEMS = {'anneal': Anneal, 'redis': Redis}
+SYSTEMS = {'anneal': Anneal, 'no-options': AnnealWithoutOptions, 'redis': Redis}
 NODES_PER_REGION, FAR_REGION, LOSS = 2, REGIONS[-1], 0.02
 LEAD_S, RESTART_S = 2, 2  # of load before a fault; before and after a server starts again
 
@@ -119,7 +119,8 @@ class Run:
 
     def phase(self, store, users, probes, name):
         stopping, settled, users.phase = threading.Event(), threading.Event(), name
-        jobs = [(users.keep_visiting, library) for library in store.libraries * self.args.users] + [(probes.log_out, r) for r in REGIONS]
+        jobs = [(users.keep_visiting, library) for library in store.libraries * self.args.users]
+        jobs += [(job, region) for job in (probes.log_out, probes.shop) for region in REGIONS]
         with concurrent.futures.ThreadPoolExecutor(len(jobs) + len(store.nodes)) as pool:
             watchers = [pool.submit(probes.watch, settled, i) for i in store.nodes]
             clients = [pool.submit(job, stopping, subject, random.Random(self.rng.random())) for job, subject in jobs]
@@ -154,20 +155,22 @@ class Run:
         self.has_ended = True
 
     def run(self):
-        """True if it has passed. Redis promises less, so its faults are only counted."""
+        """True if it has passed. Redis promises less, so its faults are only counted. A slow request undoes a logout there,
+        and so it does without final-deletes."""
+        faults = set(judge.FAULTS) - (set() if self.name == 'anneal' else {judge.UNDONE_BY_SLOW, judge.UNDONE_BY_LONG_NEXT})
         with SYSTEMS[self.name]([LIBRARIES[name] for name in self.args.libraries], NODES_PER_REGION) as store:
             try:
                 self.measure(store)
             except (RuntimeError, Broken) as e:
                 self.say(f'the run ends early: {e}')
-            if self.has_ended and (self.name == 'redis' or not self.tally.total(*judge.FAULTS)):
+            if self.has_ended and (self.name == 'redis' or not self.tally.total(*faults)):
                 return True
             self.say(keep_logs(store, 'sessions'))
         return False
 
     def figures(self):
         """Pairs of a row's name and its cell."""
-        for kind in *judge.FAULTS, judge.ACROSS_CUT, judge.INTERRUPTED:
+        for kind in *judge.FAULTS, judge.NOT_ASKED, judge.ACROSS_CUT, judge.INTERRUPTED, *judge.SAMPLES:
             yield kind, f'{self.tally.total(kind)}{"" if self.has_ended else " so far"}'
         for phase in self.args.only:
             yield f'{phase}: a logout until all refuse it, p50 / p99 / max', ms(self.logouts.get(phase), 0.5, 0.99, 1)

@@ -7,7 +7,7 @@ import threading
 import time
 
 import session_judge as judge
-from sessions.stores import REGIONS, Anneal
+from sessions.stores import REGIONS, Anneal, far
 from sessions.websites import Browser, Failed, Invalidated
 
 LOGIN, FIRST_PAGE, PAGE, LOGOUT = KINDS = 'login', 'page right after it', 'later page', 'logout'
@@ -25,16 +25,18 @@ class Users:
         self.store, self.tally, self.numbers = store, tally, itertools.count()
         self.lock, self.resting = threading.Lock(), []  # the sessions that no user is using, live or ended
 
-    def get(self, browser, region, path, kind):
+    def get(self, browser, region, path, kind, has_ended=False):
         """Returns the page, and the region that was partitioned meanwhile. A request without a kind is not timed."""
         began, cut_off, was_down = time.monotonic(), self.cut_off, self.is_server_down
         try:
             return browser.get(region, path), cut_off or self.cut_off
         except Failed as e:
+            if has_ended and isinstance(e, Invalidated):  # the store has it again, and only the library's database refuses it
+                return None, cut_off
             needs_far_server = browser.library.has_lock or not isinstance(self.store, Anneal)
             has_cause = was_down or self.is_server_down or needs_far_server and (cut_off or self.cut_off)
             if kind or not isinstance(e, Invalidated):
-                self.tally.count(judge.INTERRUPTED if has_cause else judge.UNAVAILABLE, self.phase, f'{browser.library.name}: {e}')
+                self.tally.count(judge.INTERRUPTED if has_cause else judge.UNAVAILABLE, self.phase, f'{browser.library.name}: {e} ({kind})')
             raise
         finally:
             if kind:
@@ -43,10 +45,14 @@ class Users:
     def check(self, session, region, path, kind):
         """Judges a page. Returns the browser with its new cookie."""
         browser = session.browser.copy()
-        (shown, cart), cut_off = self.get(browser, region, path, kind)
+        page, cut_off = self.get(browser, region, path, kind, session.has_ended)
+        shown, cart = page or (session.user, '?')
         if verdict := judge.verdict(session, shown, region, self.phase, cut_off):
+            if verdict == judge.MISSED and not self.store.asks_peers_for(browser.library):
+                verdict = judge.NOT_ASKED
             self.tally.count(verdict, self.phase, f'{browser.library.name}: {path} ({kind}) in {region} shows "{shown} {cart}" for '
                                                   f'{session.user} from {session.home}, {session.phase}')
+            session.undone = None if session.has_ended else session.undone  # a logout counts once
             raise Missed
         return browser
 
@@ -86,18 +92,34 @@ class Users:
         self.use(new, rng.choice(REGIONS), '/', FIRST_PAGE)
         return new
 
-    def log_out(self, session, rng):
+    def log_out_before_request(self, session, rng):
+        """Another tab then saves the session in another region, if it finds one there. If that takes so long that the DEL may arrive
+        between its read and its write, it stores a new key, as a slow request does."""
+        (home, other), began, is_apart = rng.sample(REGIONS, 2), time.monotonic(), False
+        self.use(session, home, '/logout', LOGOUT)
+        with contextlib.suppress(Failed):
+            (shown, _), cut_off = self.get(session.browser.copy(), other, '/cart?ms=0', None)
+            is_apart = cut_off in (home, other)
+            self.tally.count(judge.NEXT, self.phase, session.user)
+            if shown == session.user:
+                self.tally.count(judge.NEXT_FOUND, self.phase, session.user)
+            if shown == session.user and is_apart:
+                self.tally.count(judge.NEXT_ACROSS_CUT, self.phase, session.user)
+        is_quick = is_apart or time.monotonic() - began < far.ONE_WAY_S
+        self.rest(session, has_ended=True, phase=self.phase, undone=judge.UNDONE_BY_NEXT if is_quick else judge.UNDONE_BY_LONG_NEXT)
+
+    def log_out_during_request(self, session, rng):
         """Meanwhile a slow request of another tab saves the session."""
         with concurrent.futures.ThreadPoolExecutor() as pool:
             pool.submit(self.get, session.browser.copy(), rng.choice(REGIONS), f'/cart?ms={SLOW_REQUEST_MS}', None)
             time.sleep(rng.random() * SLOW_REQUEST_MS / 1000)
             self.use(session, rng.choice(REGIONS), '/logout', LOGOUT)
-        self.rest(session, has_ended=True, phase=self.phase)
+        self.rest(session, has_ended=True, phase=self.phase, undone=judge.UNDONE_BY_SLOW)
 
     def visit(self, library, rng):
         with contextlib.suppress(Missed, Failed):
             if ended := self.take(library, rng, has_ended=True):
-                with contextlib.suppress(Failed):
+                with contextlib.suppress(Missed, Failed):
                     self.check(ended, rng.choice(REGIONS), '/', 'old cookie')
                 self.rest(ended)
             session = rng.random() < 0.3 and self.take(library, rng, has_ended=False) or self.log_in(library, rng)
@@ -106,8 +128,8 @@ class Users:
                 self.use(session, rng.choice(REGIONS), path, PAGE)
             if rng.random() < 0.3 and not library.is_proxy:
                 session = self.change_id(session, rng)
-            if rng.random() < 0.5:
-                self.log_out(session, rng)
+            if rng.random() < 0.6:
+                rng.choice([self.log_out_before_request, self.log_out_during_request])(session, rng)
             else:
                 self.rest(session)
 

@@ -20,6 +20,7 @@ from .libraries import options
 
 REGIONS, MBIT = ("eu", "us", "ap"), 200
 TLS_PORT, HTTPS_PORT = 6380, 8443
+KEY_OPTIONS = ("ask-peers", "final-deletes")
 
 
 @functools.cache
@@ -77,6 +78,10 @@ class Store(far.Regions):
         until(3 * far.PATIENCE_S, lambda: all(map(self.is_ready, nodes)), lambda: f"the servers {nodes} do not get ready")
         self.serving.update(nodes)
 
+    def asks_peers_for(self, library):
+        """Whether a login must be known in the next region at once."""
+        return True
+
     def logs(self):
         return {path.parent.name: path.read_text(errors="replace") for path in sorted(pathlib.Path(self.dir).glob("*/log"))}
 
@@ -84,7 +89,8 @@ class Store(far.Regions):
 class Anneal(Store):
     def __init__(self, libraries, per_region):
         super().__init__(libraries, REGIONS * per_region)
-        self.write("node.conf", recipe("members.conf") + f"object-store file://{self.dir}/store\n")
+        lines = [line for line in recipe("members.conf").splitlines(True) if not line.startswith(KEY_OPTIONS)]
+        self.write("node.conf", "".join(lines) + f"object-store file://{self.dir}/store\n")
         for name in "cluster.key", "store.key":
             self.write(name, secrets.token_hex(32))
 
@@ -93,8 +99,7 @@ class Anneal(Store):
         own = {"region": self.regions[i], "dir": f"n{i}", "bind": f"127.0.0.1 {host(i)}", "http-bind": host(i), "gossip-bind": host(i),
                "join": ",".join(map(host, self.nodes)), "tls-cert-file": "server.crt", "tls-key-file": "server.key",
                "aclfile": "users.acl", "cluster-key-file": "cluster.key", "object-store-key-file": "store.key",
-               "ask-peers": "", "final-deletes": "", **self.options,
-               "voter": "yes" if "decided-keys" in self.options and i < len(REGIONS) else "no"}
+               **self.options, "voter": "yes" if "decided-keys" in self.options and i < len(REGIONS) else "no"}
         words = [word for name, value in own.items() for word in ("--" + name, value)]
         return [pathlib.Path(servers.SERVER).resolve(), "node.conf", *words]
 
@@ -128,6 +133,17 @@ class Anneal(Store):
         tokens = [self.clients[i].ask_all([["ANNEAL", "TOKEN"]])[0] for i in self.nodes]
         with concurrent.futures.ThreadPoolExecutor(len(self.nodes)) as pool:
             list(pool.map(catch_up, self.nodes))
+
+
+class AnnealWithoutOptions(Anneal):
+    """It keeps only the options without which a library does not work: PHP's locks, and keyspace events."""
+
+    def __init__(self, libraries, per_region):
+        super().__init__(libraries, per_region)
+        self.options = {name: value for name, value in self.options.items() if name not in KEY_OPTIONS}
+
+    def asks_peers_for(self, library):
+        return "sess" in library.acl.split()[0].lower()
 
 
 class Redis(Store):
