@@ -234,8 +234,9 @@ static bool look_at(struct call *call, uint32_t index, void *naming) {
     if (key || !shard_may_be_evicted(shard, call->database, hash, call->now_ms) || shard_lacked_purged(shard, hash) == PURGED_SURELY)
         return true;
     if (asked->type != KEY_NONE) u->visit(buf_bytes(&asked->name), asked->type, u->arg);
-    if (asked->needs_value) met_keys_fetch(n->met, call, index, hash);
-    n->fetched += asked->needs_value;
+    bool needs_value = asked->needs_value || (asked->is_lost && !n->met->may_omit && room_seeks(call->node, index, hash));
+    if (needs_value) met_keys_fetch(n->met, call, index, hash);
+    n->fetched += needs_value;
     return is_answered(asked);
 }
 
