@@ -103,12 +103,17 @@ static void end_overdue(struct gossip *g, unsigned press) {
     g->replication->grace.last_press = press;
 }
 
-void gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
+bool gossip_end_grace(struct gossip *g, uint64_t node, const char *why) {
+    bool has_ended = false;
     pthread_mutex_lock(&g->lock);
-    for (uint32_t i = 0; i < g->known_count; i++)
-        if (is_in_grace(g, g->known[i]) && (!node || g->known[i]->id.node == node)) end_grace(g, g->known[i], why);
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        if (!is_in_grace(g, g->known[i]) || (node && g->known[i]->id.node != node)) continue;
+        end_grace(g, g->known[i], why);
+        has_ended = true;
+    }
     members_save(g);
     pthread_mutex_unlock(&g->lock);
+    return has_ended;
 }
 
 bool gossip_shut_out(struct gossip *g, uint64_t node, const char *why) {

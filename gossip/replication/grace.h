@@ -4,8 +4,9 @@
 
 #include "gossip/gossip.h"
 
-/* Ends the grace period of a node that is gone, or of all if `node` is 0. They resync if they come back. `why` is logged. */
-void gossip_end_grace(struct gossip *g, uint64_t node, const char *why);
+/* Ends the grace period of a node that is gone, or of its earlier process, or of all if `node` is 0. They resync if they come back. `why` is
+ * logged. Returns false if there was none. */
+bool gossip_end_grace(struct gossip *g, uint64_t node, const char *why);
 /* gossip_end_grace for one node. False while the object store may still bring writes of that node, if it is gone or has left. */
 bool gossip_shut_out(struct gossip *g, uint64_t node, const char *why);
 bool gossip_has_read_process(struct gossip *g, struct replica_id id); /* the result of gossip_shut_out, for an earlier process of a node */

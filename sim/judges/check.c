@@ -5,6 +5,7 @@
 #include <stdlib.h>
 
 #include "core/mem.h"
+#include "gossip/replication/grace.h"
 #include "lattice/storage/lifetime.h"
 #include "sim/connection/connection.h"
 #include "sim/judges/far_values.h"
@@ -426,9 +427,11 @@ static size_t count_the_dead(struct run *r, bool forgets) {
         for (size_t k = 0; k < count; k++) {
             char id[20];
             snprintf(id, sizeof id, "%016llx", (unsigned long long)all[k].id.node);
-            if (is_current(r, &all[k])) continue;
-            if (forgets && all[k].status >= MEMBER_DOWN) client_ask(r, i, 4, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
-            dead += all[k].status <= MEMBER_DOWN;
+            bool lives = is_current(r, &all[k]), has_grace = gossip_count_in_grace(world_node(r->world, i)->gossip);
+            /* A member that lives may have displaced a copy of itself, which has a grace period then. */
+            bool may_forget = lives ? has_grace && all[k].status == MEMBER_UP : all[k].status >= MEMBER_DOWN;
+            if (forgets && may_forget) client_ask(r, i, 4, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
+            dead += !lives && all[k].status <= MEMBER_DOWN;
         }
         mem_free(all);
     }

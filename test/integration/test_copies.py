@@ -53,6 +53,23 @@ def test_a_copied_checkpoint_starts_a_cluster_of_its_own(tmp_path):
         assert [(c.dbsize(), members(c)) for c in (a, b)] == [(100, 2)] * 2
 
 
+def test_forget_final_ends_the_grace_period_of_a_process_whose_id_another_has_taken(tmp_path):
+    with Cluster(2, "--gossip-replaced-ms", "1000") as cluster:
+        a, _ = clients_of(cluster)
+        with open(f"{cluster.nodes[1].dir}/node-id", encoding="ascii") as file:
+            node = file.read().split()[0]
+        cluster.nodes[1].kill()
+        with Drill(tmp_path, "--node-id", node, "--join", f"127.0.0.1:{cluster.gossip[0]}") as successor:
+            until(lambda: a.info()["members_in_grace"] == 1)
+            with pytest.raises(redis.ResponseError, match="not down"):
+                a.execute_command("ANNEAL", "FORGET", node)
+            assert a.execute_command("ANNEAL", "FORGET", node, "FINAL")
+            until(lambda: a.info()["members_in_grace"] == 0)
+            with pytest.raises(redis.ResponseError, match="not down"):
+                a.execute_command("ANNEAL", "FORGET", node, "FINAL")
+            assert a.set("later", 1) and a.wait(1, 60000) == 1 and successor.client.get("later") == b"1"
+
+
 @pytest.mark.parametrize("group", [[], ["--group", "a"]], ids=["plain", "group"])
 def test_a_restore_with_its_usual_join_is_refused_on_both_sides(tmp_path, group):
     with Cluster(2, *on_directory(tmp_path / "old"), *group) as cluster:

@@ -345,7 +345,9 @@ static void anneal_forget(struct call *call) {
     if (call->argv[2].len && call->argv[2].len <= 16) memcpy(text, call->argv[2].data, call->argv[2].len);
     uint64_t node = strtoull(text, &end, 16);
     enum status status = *text && !*end ? node_forget(call->node, node) : STATUS_ERR_NOT_FOUND;
-    if (status == STATUS_OK && is_final) gossip_end_grace(call->node->gossip, node, "an operator has said so");
+    /* A member that is up may have displaced an earlier process, which has a grace period of its own. */
+    if (is_final && status != STATUS_ERR_NOT_FOUND && gossip_end_grace(call->node->gossip, node, "an operator has said so"))
+        status = STATUS_OK;
     if (status == STATUS_OK)
         resp_status(call->out, "OK");
     else if (status == STATUS_ERR_BUSY)
