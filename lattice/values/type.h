@@ -13,7 +13,7 @@
 #include "lattice/values/hll.h"
 
 /* The kind of element in a log record, or in a part of a delta. It is stored in the low bits of a field hash. The first eight kinds
- * fit into three bits. Kinds of later types are KIND_LATER(1) to KIND_LATER(62), whose lowest three bits are 0. */
+ * fit into three bits. Kinds of later types are KIND_LATER(1) to KIND_LATER(61), whose lowest three bits are 0. */
 enum kind {
     KIND_FLUSH,      /* the whole shard */
     KIND_KEY,        /* every element of a key */
@@ -30,7 +30,8 @@ enum kind {
     KIND_GROUP = KIND_LATER(4),  /* a part of a consumer group of a stream: group.h */
     KIND_NOTE = KIND_LATER(5),   /* what clients say of the key's value: note.h. It is no type, so type.c has no row for it */
     KIND_FIELD_TTL = KIND_LATER(6),   /* an expiry of a field of a hash: field_ttl.h. It is no type either */
-    KIND_LAST_DELETE = KIND_LATER(63), /* no element, but a record of an answer: last_deletes.h */
+    KIND_LAST_DELETE = KIND_LATER(62), /* no element, but a record of an answer: last_deletes.h */
+    KIND_ORDER = KIND_LATER(63),       /* only in messages: the order of a hash's fields (replication/orders.h) */
 };
 #define KIND_LATER_INC 8u /* added to a later kind, this means: increments only */
 #define KIND_SHORT_MASK 7u
