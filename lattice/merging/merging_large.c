@@ -4,6 +4,7 @@
  * does not miss the key, and subscribers see no deletion. */
 #include "core/pack.h"
 #include "lattice/merging/merging_state.h"
+#include "lattice/storage/field_order.h"
 
 #define FINDINGS 4U
 
@@ -140,6 +141,8 @@ static void go_on(struct large_merge *l) {
     if (l->stage == ADDS) key_expect_all_of(l->shard, l->part.gathered, l->part.key_hash);
     if (l->stage == REMOVES && remove_some(l)) l->stage = ADDS;
     if (l->stage == ADDS && walk(l)) l->stage = DONE;
+    if (l->stage == DONE)
+        field_order_apply(shard_key_by_hash(l->shard, l->part.key_hash), field_order_kept(l->part.gathered, l->part.key_hash));
 }
 
 bool large_merge_slice(struct large_merge *l) {

@@ -8,7 +8,7 @@
 #include "core/order.h"
 #include "lattice/replication/exchange.h"
 #include "lattice/replication/lean.h"
-#include "lattice/replication/units.h"
+#include "lattice/replication/orders.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/ranges.h"
 
@@ -108,6 +108,8 @@ struct answer_writer {
     struct unit_marks *marks; /* NULL: none are wanted */
     size_t marks_end;         /* a piece is full when their list is so long */
     uint64_t reads_left;      /* see write_counted */
+    const struct key *unordered; /* the hash whose fields were written last, until write_order */
+    uint64_t unordered_hash;
 };
 
 static void mark(const struct answer_writer *a, struct unit_mark one) {
@@ -115,7 +117,18 @@ static void mark(const struct answer_writer *a, struct unit_mark one) {
     if (a->marks) buf_put(&a->marks->list, &one, sizeof one);
 }
 
-#define LARGE_BYTES 64u /* a shorter value takes about as much as its ghost */
+/* Call it after the last element. */
+static void write_order(const struct shard *shard, struct answer_writer *a) {
+    uint8_t room[FIELD_ORDER_BYTES_MAX];
+    struct bytes order = order_to_send(shard, a->unordered, a->unordered_hash, room);
+    if (order.len > FIELD_ORDER_ENTRY_BYTES) {
+        mark(a, (struct unit_mark){.name = {a->unordered_hash, KIND_ORDER}, .what = MARKS_ELEMENT, .replaces = a->again});
+        order_write_for_answer(a->wire, key_name(a->unordered), order);
+    }
+    a->unordered = NULL;
+}
+
+#define LARGE_BYTES 65u /* a shorter value takes about as much as its ghost, and as a ghost a field would lose its place */
 
 /* True if the asker can get a ghost in place of the element. */
 static bool may_leave_out(const struct shard *shard, const struct handle *handle) {
@@ -163,6 +176,8 @@ static bool write_element(struct shard *shard, struct answer_writer *a, const st
     if (a->mask && !has_floors(e) && !mask_has(a->mask, handle->key_hash, handle->field_hash)) return true;
     if (a->lean_from && may_leave_out(shard, handle) && a->wire->body.len + e->siblings->len > a->lean_from) return a->left_out = true;
     if (!has_room(a)) return false;
+    if (a->unordered && a->unordered != handle->key) write_order(shard, a);
+    if (kind_of(name.field_hash) == KIND_FIELD) a->unordered = handle->key, a->unordered_hash = name.key_hash;
     uint32_t from = order == 0 && a->siblings < e->sibling_count ? a->siblings : 0, count = siblings_that_fit(a, e, from);
     bool done = from + count == e->sibling_count;
     mark(a, (struct unit_mark){.name = name, .what = MARKS_ELEMENT, .replaces = a->again});
@@ -297,6 +312,7 @@ static void write_elements(struct shard *shard, struct wire_writer *w, uint64_t 
     struct key *key = shard_key_by_hash(shard, key_hash);
     struct answer_writer a = {.wire = w, .end = SIZE_MAX, .again = true, .marks = marks, .marks_end = SIZE_MAX};
     if (key) key_each_from(shard, key, key_hash, &(struct element_name){0}, NULL, write_whole, &a);
+    write_order(shard, &a);
 }
 
 /* The receiver gets ghosts for values that are evicted here. They are in the last piece, so their list is as new as the context. */
@@ -519,6 +535,7 @@ static void write_refilled_lean(struct shard *shard, struct wire_writer *w, uint
         struct key *key = i && sorted[i] == sorted[i - 1] ? NULL : shard_key_by_hash(shard, sorted[i]);
         struct answer_writer a = {.wire = w, .end = SIZE_MAX, .large_bytes = large_bytes};
         if (key) key_each_from(shard, key, sorted[i], &(struct element_name){0}, NULL, write_whole, &a);
+        write_order(shard, &a);
     }
     mem_free(sorted);
 }
@@ -567,6 +584,7 @@ static bool write_pass(struct shard *shard, struct wire_writer *w, struct rest *
         write_named(shard, &a, records, count);
     else
         shard_each_from(shard, &r->at, &r->name, r->may_grow ? write_counted : write_whole, &a);
+    write_order(shard, &a);
     if (span.is_cut && !a.full) {
         if (element_name_compare(&a.at, &span.last) < 0) a.at = span.last, a.siblings = 0;
         a.full = true;
@@ -653,7 +671,7 @@ void shard_write_held(struct shard *shard, struct wire_writer *w, uint64_t key_h
 }
 
 struct wanted {
-    struct wire_writer *wire;
+    struct answer_writer *writer;
     const struct dot *dots;
     size_t count;
 };
@@ -661,16 +679,19 @@ struct wanted {
 static void write_if_wanted(struct shard *shard, struct handle *handle, void *arg) {
     const struct wanted *wanted = arg;
     const struct element *e = handle->element;
-    for (uint32_t i = 0; i < e->sibling_count; i++)
-        if (bsearch(&e->siblings[i].dot, wanted->dots, wanted->count, sizeof *wanted->dots, dot_compare))
-            write_element(shard, &(struct answer_writer){.wire = wanted->wire, .end = SIZE_MAX}, handle,
-                          &(struct element){.siblings = &e->siblings[i], .sibling_count = 1});
+    for (uint32_t i = 0; i < e->sibling_count; i++) {
+        if (!bsearch(&e->siblings[i].dot, wanted->dots, wanted->count, sizeof *wanted->dots, dot_compare)) continue;
+        wanted->writer->at = (struct element_name){0}; /* the elements come in any order */
+        write_element(shard, wanted->writer, handle, &(struct element){.siblings = &e->siblings[i], .sibling_count = 1});
+    }
 }
 
 void shard_write_held_of(struct shard *shard, struct wire_writer *w, uint64_t key_hash, const struct dot *dots, size_t count) {
     shard_assert_held(shard);
     struct key *key = count ? shard_key_by_hash(shard, key_hash) : NULL;
-    if (key) key_each(shard, key, write_if_wanted, &(struct wanted){w, dots, count});
+    struct answer_writer a = {.wire = w, .end = SIZE_MAX};
+    if (key) key_each(shard, key, write_if_wanted, &(struct wanted){&a, dots, count});
+    write_order(shard, &a);
     end_held(shard, w, key_hash);
 }
 

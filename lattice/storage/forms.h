@@ -46,7 +46,7 @@ struct part {
     enum kind kind;
     uint32_t live;         /* elements that clients see */
     uint32_t timed;        /* live elements written under an expiry: element_is_timed */
-    uint32_t last_rank;    /* where runs_find has looked last; only a hint */
+    uint32_t last_rank;    /* where runs_find has looked last, as a hint; in a hash, the highest rank (field_order.c) */
     struct tally *tally;   /* NULL: the part is not large */
     struct table elements; /* excludes elements in runs, and inline field TTLs */
     struct ranked order[]; /* the sorted live elements, for ordered types only. Field TTLs store their struct loose_ttl_index here */

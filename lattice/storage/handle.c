@@ -4,6 +4,7 @@
  * and counts, the second one adds it again as it is then. */
 #include <assert.h>
 
+#include "lattice/storage/field_order.h"
 #include "lattice/storage/inline_ttls.h"
 #include "lattice/values/element.h"
 
@@ -46,7 +47,7 @@ void handle_init(struct handle *handle, struct key *key, uint64_t key_hash, uint
     handle->key_hash = key_hash;
     handle->field_hash = field_hash;
     handle->rank = RANK_UNKNOWN;
-    handle->is_unseen = handle->keeps_place = false;
+    handle->is_unseen = handle->keeps_place = handle->pins = handle->has_added = false;
     handle->key_name = handle->field_name = (struct bytes){0};
 }
 
@@ -191,9 +192,11 @@ static bool put_small(struct shard *shard, struct handle *handle, const struct e
     enum kind kind = kind_of(handle->field_hash);
     struct bytes trailer = {0};
     if (!small_takes(small, old, &write) || (host && !renew_trailer(shard, small, host, e, write.value.len, room, &trailer))) return false;
+    bool stays = handle->keeps_place && !kind_has_order(kind);
+    write.is_pinned = handle->pins || (stays && old && small_is_pinned(old));
     if (small) {
-        bool stays = handle->keeps_place && !kind_has_order(kind);
-        handle->field = small_put(&small, old, stays ? old : small_place(shard, small, e, write.name), &write, &shard->account);
+        const void *before = stays ? old : kind == KIND_FIELD ? field_order_place(shard, small, e) : small_place(shard, small, e, write.name);
+        handle->field = small_put(&small, old, before, &write, &shard->account);
     } else {
         small = small_new(handle->key_name, NULL, kind, &write, &shard->account);
         handle->field = (struct field *)(uintptr_t)small_walk(small).at;
@@ -232,6 +235,7 @@ static void leave_run(struct shard *shard, struct handle *handle) {
 /* Makes the key of a field that is being changed loose. The part counts the field as it was before, which handle_end_change expects. */
 static void loosen_key(struct shard *shard, struct handle *handle) {
     enum kind kind = kind_of(handle->field_hash);
+    if (kind == KIND_FIELD && handle->field) handle->rank = field_order_rank(handle->key, handle->field);
     handle->key = key_loosen(shard, handle->key, (struct key_ref){handle->key_name, handle->key_hash});
     struct part *part = part_make(shard, handle->key, kind);
     handle->field = table_find(&part->elements, handle->field_hash, field_is_named, &handle->field_name);
@@ -334,7 +338,15 @@ static struct element *handle_loosen(struct shard *shard, struct handle *handle)
     return handle->loose;
 }
 
+static void note_added(struct shard *shard, struct handle *handle, struct dot dot) {
+    if (kind_of(handle->field_hash) != KIND_FIELD) return;
+    handle->has_added = true;
+    if (!handle->keeps_place && dot_replica(dot) == self_of(shard) && dot_counter(dot) > shard->field_added) shard->field_added = dot_counter(dot);
+}
+
 void handle_add(struct shard *shard, struct handle *handle, struct dot dot, uint64_t clock, struct bytes value) {
+    handle->pins |= handle->keeps_place;
+    note_added(shard, handle, dot);
     if (handle->loose || handle->element->sibling_count || clock & MARK_PATCHABLE) {
         element_add(handle_loosen(shard, handle), dot, clock, value, &shard->account);
         return;
@@ -361,6 +373,7 @@ void handle_mark_timed(struct handle *handle, struct dot dot) {
 }
 
 static void put_increment(struct shard *shard, struct handle *handle, const struct increment *i) {
+    note_added(shard, handle, dot_make(i->replica, i->n));
     if (kind_is_remark(kind_of(handle->field_hash))) stand_alone(shard, handle);
     bool room = handle->element->increment_count < PACKED_COUNTS_MAX || element_increment(handle->element, i->replica);
     if (handle->loose || !room || !packed_takes_count(i)) {
@@ -490,6 +503,7 @@ static void count_field(struct shard *shard, struct handle *handle, bool live, u
         assert(part->live > 0);
         part->live--;
     }
+    if (handle->has_added && (part_has_ranks(part) || part->elements.count == 1)) field_order_written(shard, part, handle);
     bool has_stayed = handle->in_order.rank != RANK_UNKNOWN && part_stay_or_leave(shard, part, handle->in_order, handle->field, handle->element);
     if (live && !has_stayed && kind_has_order(part->kind) && !is_in_run(handle->field)) part_join_order(shard, part, handle->field);
     if (part_is_tallied(shard, part)) tally_join(shard, part, handle, hash);

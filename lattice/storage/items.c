@@ -9,6 +9,7 @@
  * they split such a key into separate elements. */
 #include <assert.h>
 
+#include "lattice/storage/field_order.h"
 #include "lattice/storage/inline_ttls.h"
 
 /* ------------------------------------------------------------------ tables The tables find items by hash. Packed items do
@@ -280,7 +281,9 @@ static void unpack_small(struct shard *shard, struct key *small, struct key *key
     for (void *element; (element = small_next_stored(&walk));) {
         struct view view;
         void *item = packed_new(small_name(element), small_view(small, element, &view), NULL, &shard->account);
-        table_insert(&part->elements, shard_field_hash(shard, part->kind, small_name(element)), item, &shard->account);
+        uint64_t hash = shard_field_hash(shard, part->kind, small_name(element));
+        if (part->kind == KIND_FIELD) field_order_insert(shard, part, hash, item, small, element);
+        else table_insert(&part->elements, hash, item, &shard->account);
         if (small_live(element)) items[part->live++] = item;
         shard->counted_bytes += loose_counted_bytes(part->kind, small_name(element), &view.element);
         part->timed += element_is_timed(&view.element);
@@ -431,34 +434,9 @@ const struct ranked *small_order(const void *small) {
     return &order;
 }
 
-static bool take_write(struct write write, void *out) { return *(struct write *)out = write, false; }
-
-/* The element's write, or else its first live increment. */
-static struct write first_write(const struct element *e) {
-    struct write write = {0};
-    each_write_of(e, take_write, &write);
-    return write;
-}
-
-static bool is_written_after(const void *small, const void *element, struct write other) {
-    struct view view;
-    struct write own = first_write(small_view(small, element, &view));
-    return clock_of(own.clock) != clock_of(other.clock) ? clock_of(own.clock) > clock_of(other.clock) : own.dot.v > other.dot.v;
-}
-
-/* Checkpoints, pulls and loose keys have fields in the order of their hashes. This puts them back into the order of their writes. */
-static const void *place_by_write(const void *small, struct write write) {
-    const void *element, *last = NULL;
-    for (struct small_walk walk = small_walk(small); (element = small_next(&walk));) last = element;
-    if (!last || !is_written_after(small, last, write)) return NULL;
-    for (struct small_walk walk = small_walk(small); (element = small_next(&walk)) != last;)
-        if (is_written_after(small, element, write)) break;
-    return element;
-}
-
 const void *small_place(const struct shard *shard, const void *small, const struct element *e, struct bytes name) {
     enum kind kind = small_kind(small);
-    if (!kind_has_order(kind)) return kind == KIND_FIELD ? place_by_write(small, first_write(e)) : NULL;
+    if (!kind_has_order(kind)) return kind == KIND_FIELD ? field_order_by_clock(small, e) : NULL;
     struct order_probe probe = probe_for(shard, kind, e, name);
     const void *first = small_first(small);
     if (!first || !is_below(first, &probe)) return first; /* lists mostly grow at their ends */
@@ -591,14 +569,15 @@ static bool becomes_small(const struct key *key) {
 }
 
 /* Adds a field of a loose key to *small, which is NULL at first. False if it does not fit. */
-static bool add_to_small(struct shard *shard, const struct key *key, const struct field *field, void **small) {
+static bool add_to_small(struct shard *shard, const struct key *key, const struct field *field, bool is_pinned, void **small) {
     enum kind kind = key->parts->kind;
     struct view view, expiry;
     uint8_t room[SMALL_WRITE_ROOM];
     const struct element *e = field_element(field, &view);
     struct small_write write = small_write_of(*small, field_name(field), field_hash(shard, field, kind), e, room);
+    write.is_pinned = is_pinned;
     if (!small_takes(*small, NULL, &write)) return false;
-    if (*small) small_put(small, NULL, small_place(shard, *small, e, write.name), &write, &shard->account);
+    if (*small) small_put(small, NULL, part_has_ranks(key->parts) ? NULL : small_place(shard, *small, e, write.name), &write, &shard->account);
     else *small = small_new(key_name(key), key_expiry_element(key, &expiry), kind, &write, &shard->account);
     return true;
 }
@@ -608,11 +587,13 @@ static void *small_from(struct shard *shard, const struct key *key) {
     struct part_walk walk = {.part = key->parts};
     void *small = NULL;
     const struct field *field;
-    while ((field = part_next(&walk))) {
-        if (add_to_small(shard, key, field, &small)) continue;
-        if (small) small_free(small, &shard->account);
-        return NULL;
-    }
+    bool has_ranks = part_has_ranks(key->parts), fits = true, is_pinned;
+    for (size_t at = 0; fits && has_ranks && (field = ranked_field_next(key->parts, &at, &is_pinned));)
+        fits = add_to_small(shard, key, field, is_pinned, &small);
+    while (fits && (field = part_next(&walk)))
+        if (!has_ranks || !field_live(field)) fits = add_to_small(shard, key, field, false, &small);
+    if (!fits && small) small_free(small, &shard->account);
+    if (!fits) return NULL;
     struct view view;
     for (struct small_walk all = small_walk(small); (field = small_next(&all));)
         shard->counted_bytes -= loose_counted_bytes(key->parts->kind, small_name(field), small_view(NULL, field, &view));

@@ -21,6 +21,7 @@ enum {
     LEVEL_MESSAGE_ORDER = 3,   /* a published message names the writes that must arrive before it */
     LEVEL_DELTA_BASES = 3,     /* a change names the write that began its key */
     LEVEL_COUNTER_RESETS = 3,  /* a delta names the resets of counters that its writer had */
+    LEVEL_FIELD_ORDER = 3,     /* messages have the order of a hash's fields */
     LEVEL_MARKED_DELETES = 3,  /* a delta says that a removal is a client's delete */
     LEVEL_SAFE_EVICTION = 3,   /* members report which values they have and have logged, and an eviction has its cause */
     LEVEL_EVICTED_NAMES = 3,   /* peers send the names of keys that this node has only as ghosts */

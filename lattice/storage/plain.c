@@ -97,7 +97,7 @@ static uint64_t count_new(struct shard *shard, uint64_t key_hash, const struct p
 }
 
 static struct small_write as_small(const struct plain_write *w) {
-    return (struct small_write){w->name, w->value, w->hash, w->dot, w->clock, false};
+    return (struct small_write){w->name, w->value, w->hash, w->dot, w->clock, false, false};
 }
 
 bool plain_can_begin(const struct shard *shard, uint64_t key_hash, const struct plain_write *writes, size_t count) {
@@ -118,6 +118,7 @@ void plain_begin(struct shard *shard, struct key_ref ref, const struct plain_wri
         count_new(shard, ref.hash, &writes[i]);
         all[i] = as_small(&writes[i]);
     }
+    if (kind_of(writes->hash) == KIND_FIELD) shard->field_added = dot_counter(all[count - 1].dot);
     void *key = small_new_all(ref.name, kind_of(writes->hash), all, count, &shard->account);
     insert(shard, table_make(shard, database_of(ref.name)), ref.hash, key);
 }

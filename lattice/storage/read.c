@@ -1,6 +1,7 @@
 /* Reads keys and fields for clients, without removed elements. */
 
 #include "lattice/values/score.h"
+#include "lattice/storage/field_order.h"
 #include "lattice/storage/plain.h"
 
 /* ----------------------------------------------------------------- reading */
@@ -133,11 +134,20 @@ static struct field *small_at(const struct key *key, size_t *at) {
     return field;
 }
 
+static struct field *next_in_table(const struct key *key, enum key_type type, size_t *at) {
+    struct field *field;
+    while ((field = table_next(key_fields(key, type_kind(type)), at)))
+        if (is_shown(key, type, field)) return field;
+    return NULL;
+}
+
 struct field *key_field_next(const struct key *key, enum key_type type, size_t *at) {
     struct field *field;
     if (is_small_of(key, type)) return small_at(key, at);
     if (kind_has_runs(type_kind(type))) return *at < key_order(key, type)->count ? order_at(key_order(key, type), (*at)++) : NULL;
-    while ((field = table_next(key_fields(key, type_kind(type)), at)))
+    const struct part *part = key_part(key, type_kind(type));
+    if (!part_has_ranks(part)) return next_in_table(key, type, at);
+    while ((field = ranked_field_next(part, at, NULL)))
         if (is_shown(key, type, field)) return field;
     return NULL;
 }
@@ -183,7 +193,7 @@ struct field *key_field_random(const struct key *key, enum key_type type, struct
         if (field && is_shown(key, type, field)) return field;
     }
     size_t at = table->count ? (size_t)rng_below(rng, table_end(table)) : 0;
-    struct field *field = key_field_next(key, type, &at);
+    struct field *field = next_in_table(key, type, &at);
     at = 0;
     return field ? field : key_field_next(key, type, &at);
 }
@@ -204,11 +214,11 @@ static void visit_live(void *item, void *arg) {
 uint32_t key_field_scan(const struct shard *shard, const struct key *key, enum key_type type, uint32_t cursor, size_t want,
                         void (*visit)(struct field *field, void *arg), void *arg) {
     struct field_visit v = {key, type, visit, arg};
-    if (is_small_of(key, type)) {
-        struct small_walk walk = small_walk(key);
+    if (is_small_of(key, type) || part_has_ranks(key_part(key, type_kind(type)))) {
+        size_t at = 0;
         /* The key may have become small since the scan began. Elements before the cursor were visited then. */
-        for (struct field *field; (field = small_next(&walk));)
-            if ((!cursor || table_tag(field_hash(shard, field, type_kind(type))) >= cursor) && !small_hides(key, field)) visit(field, arg);
+        for (struct field *field; (field = key_field_next(key, type, &at));)
+            if (!cursor || table_tag(field_hash(shard, field, type_kind(type))) >= cursor) visit(field, arg);
         return TABLE_TAGS;
     }
     return table_scan(key_fields(key, type_kind(type)), cursor, want, visit_live, &v);

@@ -56,6 +56,7 @@ static uint64_t part_bytes(const struct part *part, uint64_t samples) {
     for (; (!samples || seen < samples) && (field = part_next(&walk)); seen++) bytes += field_bytes(field);
     if (seen) bytes = (uint64_t)((double)bytes / (double)seen * (double)count);
     if (kind_has_order(part->kind)) bytes += samples && part->tally ? part->elements.count * RANK_BYTES : ranked_bytes(part->order, &pieces);
+    if (part->elements.notes) bytes += mem_held(table_end(&part->elements) * sizeof *part->elements.notes);
     if (part->kind == KIND_FIELD_TTL) bytes += pairs_bytes(&part_ttl_index(part)->ends) + pairs_bytes(&part_ttl_index(part)->index);
     return bytes + mem_held(part_size(part->kind)) + mem_held(table_end(&part->elements) * sizeof(uint64_t));
 }

@@ -180,9 +180,9 @@ struct small_write small_write_of(const void *small, struct bytes name, uint64_t
     const struct sibling *s = e->siblings;
     const struct increment *first = e->increments;
     if (!e->increment_count || (e->sibling_count && s->len > SMALL_ELEMENT_MAX)) /* small_takes refuses such a value */
-        return (struct small_write){name, bytes_of(s->data, s->len), hash, s->dot, s->clock, false};
+        return (struct small_write){name, bytes_of(s->data, s->len), hash, s->dot, s->clock, false, false};
     uint8_t *end = counted_put(room, e, small ? base_at(small_walk(small).end).clock : first->clock);
-    return (struct small_write){name, bytes_of(room, (size_t)(end - room)), hash, dot_make(first->replica, first->gen), first->clock, true};
+    return (struct small_write){name, bytes_of(room, (size_t)(end - room)), hash, dot_make(first->replica, first->gen), first->clock, true, false};
 }
 
 /* True if a collection with so many elements of so many bytes has room for one more. */
@@ -225,7 +225,7 @@ static uint8_t *put_element(uint8_t *at, const struct stamp *stamp, const struct
     *at++ = stamp->pushed_form ? stamp->pushed_form : (uint8_t)(2 * (w->name.len + 1));
     *at++ = (uint8_t)size_with(stamp, w);
     if (!stamp->pushed_form) {
-        *at++ = (uint8_t)(w->hash >> 56);
+        *at++ = (uint8_t)(w->hash >> 57 << 1 | w->is_pinned);
         if (w->name.len) memcpy(at, w->name.data, w->name.len);
         at += w->name.len;
     }
@@ -299,6 +299,19 @@ void small_move(void *element, const void *before) {
     memcpy(move_place(element, size, (uint8_t *)(uintptr_t)before), copy, size);
 }
 
+void small_arrange(void *small, void *const *elements, size_t count) {
+    uint8_t arranged[SMALL_SET_BYTES_MAX], *to = arranged;
+    struct small_walk all = small_walk(small);
+    size_t rising = 1;
+    while (rising < count && elements[rising - 1] < elements[rising]) rising++;
+    if (rising >= count) return;
+    assert((size_t)(all.end - all.at) <= sizeof arranged);
+    for (size_t i = 0; i < count; i++) to = (uint8_t *)memcpy(to, elements[i], small_element_size(elements[i])) + small_element_size(elements[i]);
+    for (const uint8_t *at = all.at; at < all.end; at += small_element_size(at))
+        if (!small_live(at)) to = (uint8_t *)memcpy(to, at, small_element_size(at)) + small_element_size(at);
+    memcpy((uint8_t *)(uintptr_t)all.at, arranged, (size_t)(to - arranged));
+}
+
 static uint8_t *resize(void **small, const uint8_t *place, size_t was, size_t len, const uint8_t *end, struct mem_account *account) {
     return packed_splice(small, (size_t)(end - (const uint8_t *)*small), place, was, len, account);
 }
@@ -337,7 +350,7 @@ static void *rebase(void **small, const uint8_t *element, const struct base *old
     struct small_walk all = small_walk(*small), walk = all;
     size_t moved_to = 0;
     for (const uint8_t *one; (one = small_next(&walk));) {
-        struct small_write w = {.name = small_name(one), .value = small_value(one), .hash = (uint64_t)one[2] << 56};
+        struct small_write w = {.name = small_name(one), .value = small_value(one), .hash = (uint64_t)one[2] << 56, .is_pinned = small_is_pinned(one)};
         struct stamp stamp;
         take_stamp(one, old, &w.dot, &w.clock);
         make_stamp(&stamp, base, &w);

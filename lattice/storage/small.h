@@ -3,7 +3,7 @@
  *
  *   small   := form | name length | name | expiry | bytes of elements (2) | count | kind | element* | [0 | prefix] | base
  *   base    := replica | counter | clock (8)                      of one write
- *   element := 2 * (name length + 1) | size of the element | high byte of the field's hash | name | value | stamp
+ *   element := 2 * (name length + 1) | size of the element | 2 * (high 7 bits of the field's hash) + pinned | name | value | stamp
  *              or SMALL_PUSHED_... | size of the element | value | stamp: an item whose position is the prefix and its dot's counter
  *   stamp   := 0 to 63: the dot's counter is so much greater than the base's; replica and clock are equal
  *              or n bytes that say how dot and clock differ from the base's, and then 64 + n. One byte says it for 64 to 127
@@ -21,7 +21,7 @@
  * many elements.
  *
  * A pointer to an element points into the collection. Its first byte is even and not 0, which tells it from packed and
- * loose fields. If the type has an order, the elements are stored in that order.
+ * loose fields. If the type has an order, the elements are stored in that order. So are the fields of a hash (field_order.h).
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_SMALL_H
@@ -79,7 +79,9 @@ static inline struct bytes small_value(const void *element) {
     return bytes_of(from, (size_t)(stamp - from) - (*stamp & STAMP_LONG ? *stamp & (STAMP_LONG - 1u) : 0));
 }
 static inline bool small_live(const void *element) { return !(*small_stamp(element) & STAMP_GONE); }
-static inline bool small_may_have_hash(const void *element, uint64_t hash) { return small_is_pushed(element) || ((const uint8_t *)element)[2] == hash >> 56; }
+static inline bool small_may_have_hash(const void *element, uint64_t hash) { return small_is_pushed(element) || ((const uint8_t *)element)[2] >> 1 == hash >> 57; }
+static inline bool small_is_pinned(const void *field) { return ((const uint8_t *)field)[2] & 1; }
+static inline void small_pin(void *field) { ((uint8_t *)field)[2] |= 1; }
 
 /* Goes through the elements, without removed ones. The caller may remove them on the way. */
 struct small_walk {
@@ -121,6 +123,7 @@ struct small_write {
     struct dot dot;
     uint64_t clock;
     bool is_counted; /* `value` is the whole element (counted.h). The dot and the clock are only the base of a new collection */
+    bool is_pinned;
 };
 #define SMALL_WRITE_ROOM (COUNTED_BYTES_MAX + SMALL_ELEMENT_MAX)
 /* The write that stores an element for which packed_takes is true. It may point into `room`. `small` is NULL for a new collection. */
@@ -142,6 +145,7 @@ void small_drop(void *small, void *element);
 void small_reset(void *small, void *element);
 void small_drop_counts_if(void *small, void *element, bool (*gone)(const struct increment *i, const void *arg), const void *arg);
 void small_move(void *element, const void *before); /* to an earlier place */
+void small_arrange(void *small, void *const *elements, size_t count); /* puts all live elements into this order */
 #define SMALL_TRAILER_MAX 41u
 /* True if the element has room for a value and a trailer of these lengths. */
 bool small_takes_trailer(const void *small, const void *element, size_t value_len, size_t trailer_len);

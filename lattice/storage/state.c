@@ -4,6 +4,7 @@
 
 #include <assert.h>
 
+#include "lattice/storage/field_order.h"
 #include "lattice/storage/ghosts.h"
 
 #ifdef LOCKS_CHECKED
@@ -73,6 +74,7 @@ void storage_clear(struct shard *shard) {
     }
     shard_sweep(shard, SIZE_MAX);
     ghosts_fini(shard);
+    field_orders_fini(shard);
     table_fini(&shard->keys, &shard->account);
     for (struct base *base = shard->bases; base; base = base->next) {
         table_fini(&base->keys, &shard->account);

@@ -120,12 +120,15 @@ struct shard {
     struct hidden spilled;   /* visible keys that are entirely on the SSD */
     struct hidden evicted;   /* keys and expiries that only ghosts stand for, including `spilled` */
     uint64_t retired_writes; /* writes that the vector no longer lists */
+    uint64_t field_added;    /* the counter of this node's last write that has added a field to a hash */
+    bool has_later_clock;    /* a peer's clock was too far ahead to adopt, so own writes may seem older than those before them */
     struct shard_paths paths;
     uint64_t cells[SHARD_CELLS]; /* read them with shard_cells */
     struct tally *tallies;
     struct lazy_free lazy_free;
     struct field_life was_life; /* the previous state of the field being changed, if its key has field TTLs */
     struct buf doubted_notes;   /* used by the current merge: see note_may_be_removed */
+    struct sorted orders;       /* see field_order_keep */
 };
 
 /* A handle leads to one element, in whatever form it is stored, or to the place where a new one goes. Read the element
@@ -142,8 +145,10 @@ struct handle {
     struct in_run in;             /* `field` points here if the element is in a run */
     struct noted_field note;      /* `field` points here for the note of a packed key */
     struct shown_ttl ttl;         /* `field` points here for an inline field TTL */
-    uint64_t rank;                /* the rank of a new list item, or RANK_UNKNOWN */
-    bool keeps_place;             /* the field was live when the handle was made, so a write keeps its place in a small hash */
+    uint64_t rank;                /* the rank of a new list item, or of a field whose hash has become loose; or RANK_UNKNOWN */
+    bool keeps_place;             /* the field was live when the handle was made, so a write keeps its place in its hash */
+    bool has_added;               /* the change has added a value or an increment to a field of a hash */
+    bool pins;                    /* it may overwrite the field, so its clock does not say when the field was added (field_order.h) */
     struct ranked_place in_order; /* the field's place in its part's order before the change; RANK_UNKNOWN: it has none */
     uint64_t was_hash;            /* `was_` fields: the state before the change */
     bool was_live, was_expiring, was_timed;

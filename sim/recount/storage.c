@@ -1,5 +1,6 @@
 #include "sim/recount/storage.h"
 
+#include "lattice/storage/field_order.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/inline_ttls.h"
 
@@ -196,6 +197,9 @@ static uint64_t check_part(struct recount *r, const struct part *part) {
     must(r, !part_is_empty(part), "a part is empty and still there");
     add_piece(r, part_size(part->kind));
     if (kind_has_order(part->kind)) check_order(r, part);
+    uint64_t ranked = 0;
+    for (size_t at = 0; part_has_ranks(part) && ranked_field_next(part, &at, NULL);) ranked++;
+    must(r, !part_has_ranks(part) || ranked == live, "the count of fields with a rank");
     add_table(r, &part->elements);
     return live;
 }
@@ -300,6 +304,7 @@ static void count_unfreed(struct recount *r) {
         }
         if (kind_has_order(part->kind)) r->bytes += ranked_bytes(part->order, &r->pieces);
         add_piece(r, part->elements.slots ? table_end(&part->elements) * sizeof *part->elements.slots : 0);
+        add_piece(r, part->elements.notes ? table_end(&part->elements) * sizeof *part->elements.notes : 0);
         add_piece(r, part_size(part->kind));
     }
 }
