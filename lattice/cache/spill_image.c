@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "lattice/cache/spill_state.h"
-#include "lattice/replication/units.h"
+#include "lattice/replication/orders.h"
 #include "lattice/storage/ghosts.h"
 
 struct owed_key {
@@ -43,6 +43,7 @@ static int by_dot(const void *a, const void *b) { return dot_compare(&((const st
 /* Each value is its own unit, since readers accept repeated elements. Ghosts whose values were written are marked `learned`. */
 static void write_values(const struct shard *shard, const struct parsed *p, struct ghost *ghosts, size_t count, struct wire_writer *w) {
     for (const struct unit *u = p->units; u < p->units + p->unit_count; u++) {
+        if (unit_is_order(u)) order_write_for_answer(w, u->key, u->field);
         for (uint32_t i = 0; i < u->dots_count; i++) {
             const struct payload *value = &p->payloads[u->dots_at + i];
             struct ghost *ghost = bsearch(&(struct ghost){.dot = value->dot}, ghosts, count, sizeof *ghosts, by_dot);

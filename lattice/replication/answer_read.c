@@ -7,6 +7,7 @@
 #include "lattice/replication/answer.h"
 #include "lattice/replication/delta.h"
 #include "lattice/replication/image.h"
+#include "lattice/replication/orders.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/plain.h"
 
@@ -140,7 +141,8 @@ void gathered_add(struct shard *gathered, struct parsed *p) {
             continue;
         }
         if (!(u->flags & FLAG_GOES_ON)) gathered_forget(gathered, u);
-        if (u->flags & FLAG_NAMED) unit_join(gathered, p, u);
+        if (unit_is_order(u)) field_order_keep(gathered, u->key_hash, u->field);
+        else if (u->flags & FLAG_NAMED) unit_join(gathered, p, u);
     }
     mem_free(names);
 }
@@ -209,8 +211,10 @@ static bool add_timed(const struct shard *gathered, struct key *key, uint64_t ha
 }
 
 static void gathered_move_key(struct shard *gathered, struct key *key, uint64_t hash, struct shard *to) {
-    if (!key_is_whole(to, hash)) refill_gathered(gathered, key, to);
+    bool is_whole = key_is_whole(to, hash);
+    if (!is_whole) refill_gathered(gathered, key, to);
     if (!add_timed(gathered, key, hash, to)) key_each(gathered, key, add_gathered, to);
+    order_join_gathered(gathered, is_whole ? key : NULL, hash, to);
     gathered_forget(gathered, &(struct unit){.key_hash = hash, .field_hash = KIND_KEY});
 }
 
@@ -359,6 +363,7 @@ static void answer_comes(struct shard *shard, struct answer *a) {
 /* `only` is the hash of one key, or NULL for all. */
 static void remove_unsent_of(struct shard *shard, struct answer *a, const uint64_t *only) {
     struct removal unsent = {is_unsent, a, is_forgotten, outlive_answer}, late = {is_learned_late, a, is_forgotten_late, NULL};
+    orders_come(shard, &a->parsed, a->gathered, only);
     if (a->scope == SCOPE_ALL) remove_from_keys(shard, only, &unsent, NULL, NULL);
     if (a->scope == SCOPE_CELLS) {
         remove_from_keys(shard, only, &unsent, in_mask, a);
@@ -516,6 +521,7 @@ void answer_ends(struct shard *shard, int64_t now_ms) {
 }
 
 void answer_keys_end(struct shard *shard, const struct answer *a) {
+    field_orders_fini(shard);
     remove_with_notes(shard);
     shard->hooks->merge_ends(shard);
     remainders_merge_ends(shard, &a->context);

@@ -11,6 +11,7 @@
 
 #include "core/order.h"
 #include "lattice/replication/delta.h"
+#include "lattice/replication/orders.h"
 #include "lattice/replication/patches.h"
 #include "lattice/replication/reserved.h"
 
@@ -35,6 +36,7 @@ struct delta_writer {
     size_t removed_key_count, removed_key_cap;
     struct patch_trail trail;
     struct delta_series *series;
+    struct delta_orders orders;
 };
 
 static void write_reset_unit(struct shard *shard, struct handle *handle, void *arg) {
@@ -90,12 +92,13 @@ static void write_unit(struct shard *shard, struct delta_writer *d, const struct
     bool named = found || (key && record->name.len && key_name(key).len <= SHORT_NAME);
     bool adds = kind_adds(kind);
     const struct increment *mine = found ? element_increment(handle.element, d->self) : NULL;
-    if (adds && (!mine || mine->n > d->n)) return;
     const struct sibling *live = found && !adds ? element_find(handle.element, dot_make(d->self, d->n)) : NULL;
     if (kind >= KIND_STRING && !adds && !live)
         d->evicted = d->evicted || dot_is_evicted(shard, record->key_hash, record->field_hash, dot_make(d->self, d->n));
     uint32_t removed = record->removed_count;
-    if (found && !adds && !live && !removed && has_newer_own(handle.element, d->self, d->n)) return;
+    bool is_left_out = adds ? !mine || mine->n > d->n : found && !live && !removed && has_newer_own(handle.element, d->self, d->n);
+    if ((!live || d->orders.for_new_fields) && found && element_of(kind) == KIND_FIELD) delta_orders_note(shard, &d->orders, record, &handle, is_left_out);
+    if (is_left_out) return;
     bool resets = found && !adds && handle.element->increment_count > 0;
     bool until = (live || adds) && tells_expiry(d, record, key, live ? live->clock : mine->clock);
     uint64_t deleted = kind == KIND_KEY && last_deletes_any(&replication_of(shard)->deletes) ? last_deletes_word(shard, record->key_hash, record->dot) : 0;
@@ -192,7 +195,7 @@ enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_
     wire_dot(writer, dot_make(self, hi));
     wire_u64(writer, after);
     wire_u64(writer, shard->clock);
-    struct delta_writer d = {.wire = writer, .lo = after, .self = self, .series = series};
+    struct delta_writer d = {.wire = writer, .lo = after, .self = self, .series = series, .orders = delta_orders_begin(shard, after, series->is_closed)};
     struct records_at at = records_own_beyond(&replication_of(shard)->log, after);
     struct record records[LOOK_AHEAD];
     bool fits = true;
@@ -204,6 +207,7 @@ enum status delta_write(struct shard *shard, struct wire_writer *writer, uint64_
         }
     }
     write_resets(shard, &d);
+    delta_orders_write(shard, &d.orders, writer);
     write_last_resets(shard, &d);
     if (d.trail.steps) patch_trail_fini(&d.trail);
     if (d.evicted) return STATUS_ERR_GAP; /* receivers would take it for removed */
@@ -471,7 +475,7 @@ static enum status apply_delta(struct shard *shard, const struct wire_reader *re
         if (i % LOOK_AHEAD == 0 && (i || !d->is_prefetched)) units_expect(shard, &d->parsed, i);
         if (d->parsed.units[i].field_hash != KIND_STRING && d->parsed.units[i].n > applied) unit_comes(shard, &d->parsed, &d->parsed.units[i]);
         if (i == next) next += apply_delta_unit(shard, d, &d->parsed.units[i]);
-        if (d->parsed.units[i].n > applied) log_unit(shard, d, &d->parsed.units[i]);
+        if (d->parsed.units[i].n > applied && !unit_is_order(&d->parsed.units[i])) log_unit(shard, d, &d->parsed.units[i]);
     }
     replication_of(shard)->deletes.source = (struct merge_source){0};
     remove_with_notes(shard);

@@ -1,7 +1,7 @@
 #include "lattice/replication/feed.h"
 
 #include "core/big_endian.h"
-#include "lattice/replication/state.h"
+#include "lattice/replication/orders.h"
 
 #define LOG_SHARE 4u    /* a delta is kept for other readers if it takes at most this part of the log's limit */
 #define LIMITED_BYTES 4096u /* and at most this on a node with maxmemory, which does not count it */
@@ -17,7 +17,7 @@ static bool is_expected(const struct feed *f, uint64_t after) {
 static bool take_shared(struct shard *shard, enum feed_reader reader, uint64_t after, struct wire_writer *w) {
     struct feed *f = &replication_of(shard)->feed;
     if (!f->delta.bytes.len || f->after != after || f->upto != shard_own(shard)) return false;
-    if ((reader == FEED_STORE && f->has_patchables) || !wire_has_room(w, f->delta.bytes.len)) return false;
+    if ((reader == FEED_STORE && (f->has_patchables || has_added_fields(shard, after))) || !wire_has_room(w, f->delta.bytes.len)) return false;
     return wire_put_part(w, &f->delta);
 }
 

@@ -5,13 +5,13 @@
 #include <stdlib.h>
 
 #include "lattice/replication/lean.h"
-#include "lattice/replication/units.h"
+#include "lattice/replication/orders.h"
 #include "lattice/storage/ghosts.h"
 
 #define REFILLS_NOTED_MAX 4096U
 #define SLICE_BYTES (256U << 10)
 
-/* A value of a message whose key has ghosts. */
+/* A value of a message whose key has ghosts, or the order of its fields, which has no dot. */
 struct offer {
     struct dot dot;
     const struct unit *unit;
@@ -87,6 +87,7 @@ static void refill_key(struct offers *o) {
         note_source(shard, o->message, &o->offers[i]);
         put_back(shard, &o->offers[i]);
     }
+    if (unit_is_order(o->offers->unit)) field_order_apply(shard_key_by_hash(shard, key_hash), o->offers->unit->field);
     key_note_partial(shard, key_hash);
     shard->hooks->refills(shard, key_hash, false);
     count_refill(shard, key_hash);
@@ -100,6 +101,7 @@ void refill_with_pauses(struct shard *shard, const struct parsed *p, void (*paus
     if (shard_is_whole(shard)) return;
     for (size_t i = 0; i < p->unit_count; i++) {
         const struct unit *u = &p->units[i];
+        if (unit_is_order(u) && ghosts_have(shard, u->key_hash)) *MORE(&all, offer) = (struct offer){.unit = u};
         if (!u->dots_count || !ghosts_have(shard, u->key_hash)) continue;
         for (const struct payload *one = &p->payloads[u->dots_at]; one < &p->payloads[u->dots_at + u->dots_count]; one++)
             *MORE(&all, offer) = (struct offer){one->dot, u, one, false, false};

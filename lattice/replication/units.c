@@ -5,6 +5,7 @@
 
 #include "core/hlc.h"
 #include "core/recent.h"
+#include "lattice/replication/orders.h"
 #include "lattice/storage/removal_log.h"
 
 bool dot_is_our_future(const struct shard *shard, struct dot dot) {
@@ -218,6 +219,7 @@ static void join(struct shard *shard, const struct parsed *p, const struct unit 
     (is_absent ? handle_make_new : handle_make)(shard, (struct key_ref){u->key, u->key_hash}, key, u->field_hash, u->field, &handle);
     bool was_live = handle.key && key_live(handle.key), made = !key;
     if (u->key_hash == p->deleted_hash && !handle.element->sibling_count) handle.keeps_place = false;
+    handle.pins = u->removed_count || (!shard_is_whole(shard) && !key_is_whole(shard, u->key_hash));
     if (removal && handle.element->sibling_count) remove_in_write(shard, &handle, removal, &was_live);
     else handle_begin_change(shard, &handle);
     for (uint32_t i = 0; i < u->dots_count; i++) {
@@ -254,6 +256,7 @@ void unit_join(struct shard *shard, const struct parsed *p, const struct unit *u
         if (context_has(&shard->context, dot)) note_may_be_removed(shard, u->key_hash, u->field_hash, dot);
     }
     if (u->increments_count || unit_has_new_dot(shard, p, u)) join(shard, p, u, shard_key_by_ref(shard, (struct key_ref){u->key, u->key_hash}), NULL, false);
+    else if (unit_is_order(u)) order_join(shard, p, u);
     else note_removed_expiry(shard, p, u);
 }
 
@@ -301,7 +304,7 @@ void units_expect(const struct shard *shard, const struct parsed *p, size_t from
 
 void shard_observe(struct shard *shard, uint64_t clock, int64_t now_ms) {
     replication_of(shard)->merged_ms = now_ms;
-    hlc_observe(&shard->clock, clock, now_ms, CLOCK_AHEAD_MS_MAX);
+    if (!hlc_observe(&shard->clock, clock, now_ms, CLOCK_AHEAD_MS_MAX)) shard->has_later_clock = true;
 }
 
 static void flush_free(struct flush *flush) {
