@@ -253,6 +253,7 @@ void check_state(struct run *r, uint32_t index) {
 void checks_fini(struct run *r) {
     retired_forget();
     mem_free(r->long_strings);
+    mem_free(r->field_orders);
     for (uint32_t i = 0; i < r->issued_count; i++) mem_free(r->issued[i].counters);
     for (uint32_t i = 0; i < WORLD_NODES_MAX; i++) {
         for (int64_t s = 0; r->before[i].applied && s < r->swarm.shards; s++) vclock_fini(&r->before[i].applied[s]);
@@ -577,6 +578,7 @@ void check_settled(struct run *r) {
         for (uint32_t key = 0; key < r->swarm.keys; key++) check_key(r, i, key);
         if (r->swarm.revokes) revocations_check(r, i);
         long_strings_check(r, i);
+        field_orders_check(r, i);
         check_state(r, i);
         if (i && !r->failed && !shows_as_node_0(r, i)) run_fail(r, i, "shows another state than node 0");
     }
@@ -688,6 +690,7 @@ void check_comes_back(struct run *r) {
     mem_free(was);
     for (uint32_t i = 0; i < nodes && !r->failed; i++) check_state(r, i);
     if (!r->failed) long_strings_check(r, 0);
+    field_orders_check(r, 0);
     if (r->swarm.users && !r->failed) users_are_back(r);
     r->counts.wiped++;
 }

@@ -58,11 +58,11 @@ static void note_unbacked(const struct node *node) {
 
 static bool has_prefix(const char *text, const char *prefix) { return strncmp(text, prefix, strlen(prefix)) == 0; }
 
-/* Numbers that are increased later must stay numbers, and long_strings.c knows each byte of its own. */
+/* Numbers that are increased later must stay numbers, long_strings.c knows each byte of its own, and long values end a hash's order. */
 static bool may_be_padded(const struct run *r, const char *key, const char *value) {
     if (has_prefix(key, "sess:") || has_prefix(key, "limit:")) return !isdigit((unsigned char)*value);
     if (*key == 'm') return !r->swarm.counters || strchr(value, ':');
-    return *key != 'a' && !has_prefix(key, "hot:");
+    return *key != 'a' && !has_prefix(key, "hot:") && !has_prefix(key, "order:");
 }
 
 /* Returns the index of the word that gets padding; 0: none does. */

@@ -80,6 +80,7 @@
     X(stops_checked, "nodes that stopped in good order, and whose writes the others had")              \
     X(long_read, "long strings that were as some write had left them")                                 \
     X(long_last, "long strings that were as their last write had left them")                           \
+    X(field_orders, "hashes that listed their fields in the order that all writers gave")              \
     X(decided_done, "operations on decided keys that were answered")                                   \
     X(decided_refused, "operations on decided keys that got TRYAGAIN")                                 \
     X(decided_closed, "connections that were closed, since an outcome was unknown")                    \
@@ -294,6 +295,7 @@ struct run {
         bool upgraded;
     } levels; /* see levels.c */
     struct long_strings *long_strings; /* NULL: none was used yet */
+    struct field_orders *field_orders; /* NULL: none was used yet */
     struct apps *apps;
     struct decided *decided; /* NULL: there are no voters */
     struct app_counts app_counts;
@@ -460,6 +462,10 @@ void revocations_check(struct run *r, uint32_t index);   /* reads all these keys
 void tags_act(struct run *r, uint32_t index); /* purges a tag, or writes or reads a key with tags */
 void tags_flushed(struct run *r, const struct node *node, uint32_t shard);
 void tags_check(struct run *r, uint32_t index); /* reads all these keys, which removes the purged ones */
+
+/* field_orders.c */
+void field_orders_act(struct run *r, uint32_t index); /* lists the fields of a hash, and changes it */
+void field_orders_check(struct run *r, uint32_t index);
 
 /* long_strings.c */
 void long_strings_act(struct run *r, uint32_t index); /* reads a long string, and may change a part of it */

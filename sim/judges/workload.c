@@ -5,6 +5,7 @@
  *   l0, l1 ...   lists: nodes must agree in the end
  *   b0, b1 ...   large collections: nodes must agree in the end
  *   a0, a1 ...   long strings that are changed in parts (long_strings.c)
+ *   order:0 ...  hashes that are read by position (field_orders.c)
  *   p0, p1 ...   HyperLogLogs: nodes must agree in the end
  *   x0, x1 ...   streams, with consumer groups: nodes must agree in the end
  *   j0, j1       queues of jobs (jobs.c)
@@ -424,6 +425,7 @@ void client_acts(struct run *r) {
     else if (s->pages && rng_percent(rng, (unsigned)s->pages)) full_acts(r, index);
     else if (s->apps && rng_percent(rng, (unsigned)s->apps)) apps_act(r, index);
     else if (s->patches && rng_percent(rng, (unsigned)s->patches)) long_strings_act(r, index);
+    else if (s->orders && rng_percent(rng, (unsigned)s->orders)) field_orders_act(r, index);
     else if (s->lives && rng_percent(rng, (unsigned)s->lives)) lifetime_acts(r, index);
     else if (s->revokes && rng_percent(rng, (unsigned)s->revokes)) revocations_act(r, index);
     else if (s->tags && rng_percent(rng, (unsigned)s->tags)) tags_act(r, index);

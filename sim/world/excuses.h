@@ -42,6 +42,7 @@
     X(DEL_WRONG_CLOCK)                                                                                                                     \
     X(WRITE_WRONG_CLOCK)                                                                                                                   \
     X(NX_WITHOUT_ITS_NODE)                                                                                                                 \
+    X(FIELD_ORDER_AFTER_LOSS)                                                                                                              \
     X(SESSION_OUTLIVES)                                                                                                                    \
     X(APPEND_OTHER_EXPIRY)                                                                                                                 \
     X(EVENTS_TIME_STEP)                                                                                                                    \

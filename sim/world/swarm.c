@@ -428,6 +428,12 @@ static void pick_patches(uint64_t seed, struct swarm *s) {
     s->patches = rng_percent(&rng, 25) ? 10 + upto(&rng, 40) : 0;
 }
 
+static void pick_orders(uint64_t seed, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x04de4);
+    s->orders = rng_percent(&rng, 20) ? 10 + upto(&rng, 40) : 0;
+}
+
 #define DECIDED_BYTES 50000
 #define VOTERS_PERCENT 12 /* of the runs */
 
@@ -639,6 +645,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     out->users = out->fields = out->large = out->editions = out->patches = 0;
     if (given->nodes == SWARM_UNSET) pick_large(seed, out);
     if (given->nodes == SWARM_UNSET) pick_patches(seed, out);
+    if (given->nodes == SWARM_UNSET) pick_orders(seed, out);
     if (given->nodes == SWARM_UNSET) pick_fields(seed, out);
     if (given->nodes == SWARM_UNSET) pick_users(seed, out);
     out->short_pages = out->store_expires = out->store_locked = out->store_proxied = out->store_withholds = 0;
@@ -675,6 +682,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
     if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */
+    if (out->rooms || out->caps || (out->level ? out->level < LEVEL_FIELD_ORDER : out->upgrade)) out->orders = 0;
     if (out->rooms && !out->strands) keep_values(out);
     if (out->saves) out->disks = 1;
     if ((out->apps || (out->rooms && out->revokes)) && !out->lives && !out->groups) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */

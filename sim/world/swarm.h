@@ -39,6 +39,7 @@
     X(zsets, 0, 100, "weight of ZADD; 0: no sorted sets at all")                                                                    \
     X(sketches, 0, 100, "percent of commands that use HyperLogLogs")                                                                \
     X(patches, 0, 100, "percent of commands that change parts of long strings")                                                     \
+    X(orders, 0, 100, "percent of commands that use hashes whose fields are read by position; needs level 3, and no eviction")      \
     X(streams, 0, 100, "percent of commands that use streams")                                                                      \
     X(lists, 0, 100, "percent of the other commands that use lists")                                                             \
     X(flushes, 0, 1000, "FLUSHALLs in 1000 commands")                                                                               \

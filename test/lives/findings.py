@@ -4,7 +4,7 @@ The applications decide their locks and queues, and make their logouts final. So
 and backups.py, which writes revoked keys to see that they stay revoked. Some applications also overwrite a key from several nodes."""
 import re
 
-OVERWRITTEN = 'setting', 'article', 'photo', 'record', 'journal'
+OVERWRITTEN = 'setting', 'article', 'photo', 'record', 'journal', 'bucket'
 
 
 def causes(plan, has_stalled):

@@ -321,6 +321,8 @@ class Life:
     def use_level_3(self):
         if ballast := self.applications.get('ballast'):
             ballast.turnover_s = TURNOVER_S
+        if self.plan.has_level_3 and not self.plan.upgrade:
+            self.begin_applications(apps.WITHOUT_UPGRADE)
         if self.plan.has_groups and self.plan.has_level_3:
             self.begin_applications(apps.WITH_GROUPS + apps.WITH_SPLITS * self.plan.splits_transactions)
 

@@ -114,6 +114,14 @@ def test_a_prolonged_session_must_be_there_and_whole(tale, kind, ttl_s, reply, f
     assert tale.faults() == faults
 
 
+@pytest.mark.parametrize('fields, faults', [
+    ('last tokens owner burst route', set()), ('tokens last owner burst route', {'fields out of order'}), ('route last', set())])
+def test_a_hash_must_list_its_fields_as_its_writers_did(tale, fields, faults):
+    tale.ask(0, 'a', 'write', 'bucket:1', 'OK', ttl_s=20)
+    tale.ask(1, 'b', 'read', 'bucket:1', Seen(fields.split(), 19))
+    assert tale.faults() == faults
+
+
 def test_what_a_visit_adds_belongs_to_the_session(tale):
     tale.login()
     tale.ask(1, 'b', 'add', SESSION, Seen(MEMBERS + ('item',), 4), ('item',), 4)

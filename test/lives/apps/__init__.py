@@ -2,6 +2,7 @@
 from apps.articles import Articles
 from apps.ballast import Ballast
 from apps.baskets import Baskets
+from apps.buckets import Buckets
 from apps.devices import Devices
 from apps.large_renames import LargeRenames
 from apps.favourites import Favourites
@@ -34,5 +35,6 @@ WITH_LINKS = (Articles,)  # it has clients of its own, since its reads may wait 
 WITH_GROUPS = (Logins,)  # it begins with format level 3
 WITH_SPLITS = (Feeds,)  # it begins with that level too, if nodes have split-transactions
 WITH_LEAVES = (Prices,)
+WITHOUT_UPGRADE = (Buckets,)  # earlier releases do not keep its promise
 ALL = (ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS +
-       WITH_LEAVES + WITH_LRU)
+       WITH_LEAVES + WITH_LRU + WITHOUT_UPGRADE)
