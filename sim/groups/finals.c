@@ -22,9 +22,11 @@ static struct bytes ask_for(struct trial *t, uint32_t index, const struct family
     return reply;
 }
 
-/* From now on the family must keep what it shows. */
+/* From now on the family must keep what it shows. After damage to an SSD, a search of the store may outlast the wait of a command. */
 static void read_family(struct trial *t, uint32_t index, struct family *f) {
+    int64_t end_us = trial_now(t) + (t->has_checked_ssd && t->swarm->stores ? STORE_US : 0);
     struct bytes reply = ask_for(t, index, f);
+    while (reply_begins(reply, "-TRYAGAIN the value is not in memory") && trial_now(t) < end_us) reply = ask_for(t, index, f);
     if (reply_begins(reply, "-")) calm_expect(t, reply, "+", "for a read");
     uint32_t items = family_check(t, &(struct order){.family = f, .sure_us = INT64_MAX}, reply);
     f->blind_pops = 0;
