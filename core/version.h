@@ -2,6 +2,6 @@
 #ifndef ANNEAL_CORE_VERSION_H
 #define ANNEAL_CORE_VERSION_H
 
-#define ANNEAL_VERSION "0.5.0"
+#define ANNEAL_VERSION "0.6.0"
 
 #endif

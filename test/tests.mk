@@ -109,7 +109,7 @@ contention: deps ## count the cache lines that threads share on the way of GET a
 	@build/thread/contention
 
 ##@ Tests of real nodes
-test-scenarios: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=3, RELEASE=0.4.0 or a commit
+test-scenarios: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=3, RELEASE=0.5.0 or a commit
 	@$(MAKE) --no-print-directory -j$(shell nproc) $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/lives/run.py $(if $(SEED),--first $(SEED),--seeds $(if $(filter file,$(origin SEEDS)),4,$(SEEDS)) $(if $(FIRST),--first $(FIRST))) \
 	    $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS)) $(if $(RELEASE),--release $(RELEASE)) $(if $(BINARY),--binary $(BINARY)) $(LIVES_ARGS)
@@ -143,7 +143,7 @@ differential: all ## compare the replies to random commands with those of Redis 
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_users.py $(or $(USERS),10000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_import.py $(or $(IMPORT),40000) $(SEED)
 
-RELEASES := c0ae976 b70f733 f74675ce 64a174d5 ce438d6e
+RELEASES := c0ae976 b70f733 f74675ce 64a174d5 ce438d6e b61b7eda
 releases: deps ## earlier releases, built from the git history, beside today's program: upgrades, and the way back
 	@$(MAKE) --no-print-directory -j$(JOBS) programs release-builds
 	@$(PYTEST) -n 6 test/releases

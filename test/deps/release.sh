@@ -9,6 +9,7 @@ case $1 in
     0.2.0) commit=f74675ce ;;
     0.3.0) commit=64a174d5 ;;
     0.4.0) commit=ce438d6e ;;
+    0.5.0) commit=b61b7eda ;;
     *.*.*) echo "release.sh: $1 is not an earlier version. net/docs/upgrading.md lists them" >&2; exit 2 ;;
     *) commit=$1 ;;
 esac

@@ -30,6 +30,8 @@ CLUSTERS = {
     "awaited-load": [[], []],
     "cut-rename": [[]],
     "transaction": [[]],
+    # From b61b7eda on
+    "long-image": [["--maxmemory", "32mb"]],
 }
 
 

@@ -58,7 +58,8 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
 
 @pytest.mark.parametrize("place, logs", [("disk", "yes"), ("disk", "no"), ("store", "no")])
 @pytest.mark.parametrize("version, level", [("b70f733", 1), ("f74675ce", 2), ("64a174d5", 3),
-                                            pytest.param("ce438d6e", 3, marks=pytest.mark.long)])
+                                            *(pytest.param(*kept, marks=pytest.mark.long)
+                                              for kept in [("ce438d6e", 3), ("b61b7eda-level-1", 1), ("b61b7eda", 3)])])
 def test_every_feature_is_read_before_and_after_the_upgrade(version, level, place, logs, tmp_path):
     kept = os.path.join(KEPT, version)
     with open(os.path.join(kept, "contents.json")) as f, open(os.path.join(kept, "features.json")) as g:

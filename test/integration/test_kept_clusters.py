@@ -13,8 +13,8 @@ from servers import Cluster, until
 from stores import client_of, connect
 
 OPENED_AT = calendar.timegm((2028, 1, 1, 0, 0, 0))  # the revocations end in 2036
-LEVELS = {"f74675ce": 2, "64a174d5": 3, "ce438d6e": 3}
-AT_LEVEL_3 = ["64a174d5", pytest.param("ce438d6e", marks=pytest.mark.long)]
+LEVELS = {"f74675ce": 2, "64a174d5": 3, "ce438d6e": 3, "b61b7eda": 3}
+AT_LEVEL_3 = ["64a174d5", *(pytest.param(commit, marks=pytest.mark.long) for commit in ("ce438d6e", "b61b7eda"))]
 pytestmark = pytest.mark.parametrize("commit", ["f74675ce", *AT_LEVEL_3])
 from_each_place = pytest.mark.parametrize("place", ["disk", "store"])
 

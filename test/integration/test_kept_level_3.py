@@ -13,7 +13,8 @@ from test_backup import INSPECT, call, revocations, tool
 from test_kept_clusters import AT_LEVEL_3, check, from_each_place, opened
 
 pytestmark = pytest.mark.parametrize("commit", AT_LEVEL_3)
-IN_GRACE_PERIOD = {"64a174d5": calendar.timegm((2027, 1, 2, 0, 0, 0)), "ce438d6e": calendar.timegm((2027, 1, 3, 17, 0, 0))}
+IN_GRACE_PERIOD = {"64a174d5": calendar.timegm((2027, 1, 2, 0, 0, 0)), "ce438d6e": calendar.timegm((2027, 1, 3, 17, 0, 0)),
+                   "b61b7eda": calendar.timegm((2027, 1, 5, 21, 0, 0))}
 TAG = "{%s}" % groups.key_in(0, 2)
 PAGE = b"page" * 1200
 LARGE = {f"q:{n}": b"%d" % n * 1_000_000 for n in range(5)}

@@ -18,8 +18,8 @@ from limits import DEFAULT_READS_WAIT_S, READS_WAIT_S
 OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
 LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they begin with groups, and some with regions
 LEVEL_3_RELEASE = '64a174d5'  # takes the place of either in half of the lives
-LAST_RELEASE = 'ce438d6e'  # takes the place of that one in half of its lives
-LEVELS = {OLD_RELEASE: 1, LEVEL_2_RELEASE: 2, LEVEL_3_RELEASE: 3, LAST_RELEASE: 3}
+LATER_RELEASES = 'ce438d6e', 'b61b7eda'  # take the place of that one in half of its lives
+LEVELS = {OLD_RELEASE: 1, LEVEL_2_RELEASE: 2, LEVEL_3_RELEASE: 3, **dict.fromkeys(LATER_RELEASES, 3)}
 MEMORIES = {'tiny': 0, '32': 32 << 20, '64': 64 << 20}
 TINY_SSD_BYTES = 4 << 20
 AMPLE_BYTES = 512 << 20
@@ -92,7 +92,9 @@ class Plan:
             self.first_release = LEVEL_2_RELEASE
         self.first_release = self.draw('starts at 0.3.0', self.first_release, LEVEL_3_RELEASE)
         if self.first_release == LEVEL_3_RELEASE:
-            self.first_release = self.draw('starts at 0.4.0', LEVEL_3_RELEASE, LAST_RELEASE)
+            self.first_release = self.draw('starts at 0.4.0', LEVEL_3_RELEASE, LATER_RELEASES[0])
+        if self.first_release in LATER_RELEASES:
+            self.first_release = self.draw('starts at 0.5.0', *LATER_RELEASES, LATER_RELEASES[-1])
         self.first_level = LEVELS[self.first_release]
         self.has_links = bool(self.regions) and has_network and not is_old
         if self.has_links:

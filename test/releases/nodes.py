@@ -10,8 +10,8 @@ from servers import ROOT, SERVER, Cluster, Server, free_port
 from stores import connect
 
 FIRST_AT_LEVEL_3 = "64a174d5"
-LAST = "ce438d6e"  # the release before today's program
-LEVELS = {"f74675ce": 2, FIRST_AT_LEVEL_3: 3, LAST: 3}  # the format level of a new cluster, for the releases that tell it
+LAST = "b61b7eda"  # the release before today's program
+LEVELS = {"f74675ce": 2, FIRST_AT_LEVEL_3: 3, "ce438d6e": 3, LAST: 3}  # the format level of a new cluster, for the releases that tell it
 PATIENT = ("--join-patience-ms", "60000")
 DEFAULT_WAIT = ("--new-cluster-ms", "6000")
 

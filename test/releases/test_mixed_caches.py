@@ -1,9 +1,12 @@
 """A node with cache-keys beside one of 0.4.0, which knows no such rule."""
 import time
 
+import pytest
 from nodes import Mixed, release
 from servers import SERVER, agree, connected, until
 from stores import contents
+
+pytestmark = pytest.mark.older
 
 
 def test_the_old_node_follows_the_deletes_and_shows_only_the_keys_of_clients():

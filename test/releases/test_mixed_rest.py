@@ -1,8 +1,11 @@
 """Commands over HTTP beside a member of 0.4.0, which checks the rights to ANNEAL TOKEN and AWAIT."""
+import pytest
 from nodes import Mixed, release
 from rest import USER, Rest, with_ports
 from servers import SERVER, connected
 from test_rest_cluster import PATIENT, PLAIN, leaf_of, roam
+
+pytestmark = pytest.mark.older
 
 
 def test_a_leaf_of_the_old_member_reports_missed_sync_tokens_until_its_user_has_the_rights():

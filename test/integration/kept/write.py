@@ -11,7 +11,7 @@ import sys
 
 sys.path.insert(0, os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 import kept_features as features
-from servers import Cluster, agree, connected
+from servers import SERVER, Cluster, agree, connected
 from stores import checkpointed, connect, flushed, on_directory
 from test_kept import as_json
 
@@ -45,8 +45,11 @@ def change(client, name):
     client.rename("number", "renamed:" + name)
 
 
-def main(target):
-    with Cluster(2, "--shards", "4", "--appendonly", "yes", memcached=True) as cluster:
+def main(target, founder=SERVER):
+    """founder: the program that begins the cluster, and so chooses its format level. It writes no keys."""
+    with Cluster(2, "--shards", "4", "--appendonly", "yes", memcached=True, binary=founder, awaits_level=founder == SERVER) as cluster:
+        connected([connect(cluster, 0), connect(cluster, 1)])
+        cluster.binary = SERVER
         for node in cluster.nodes:
             node.stop()
         for i, name in enumerate("ab"):
