@@ -380,7 +380,6 @@ void config_free(struct config *c) {
     for (size_t i = 0; i < c->count; i++) buf_fini(&c->values[i].file);
     buf_fini(&c->ignored);
     buf_fini(&c->doubts);
-    buf_fini(&c->loaded_files);
     buf_fini(&c->loaded_foreign);
     pthread_mutex_destroy(&c->lock);
     pthread_mutex_destroy(&c->setting);
@@ -445,6 +444,15 @@ enum status config_set(struct config *c, const struct config_pair *pairs, size_t
 void config_follow(struct config *c, int option, int64_t number) {
     assert(c->table[option].kind == CONFIG_INTEGER);
     atomic_store(&c->values[option].number, number);
+}
+
+void config_set_default(struct config *c, int option, const char *text) {
+    struct buf error = {0};
+    int64_t number;
+    if (config_is_set(c, option)) return;
+    if (!config_parse(&c->table[option], bytes_str(text), &number, &error)) assert(false);
+    config_assign(c, (size_t)option, bytes_str(text), number, CONFIG_FROM_TABLE);
+    c->values[option].changed = 0;
 }
 
 void config_put(struct config *c, int option, struct bytes text) {

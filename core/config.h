@@ -123,8 +123,7 @@ bool config_write_secret_file(const struct config *config, const char *path, str
 void config_doubts(const struct config *config, struct buf *out);
 /* Appends the foreign options that were loaded and have no effect, with their lines: "hz (12), databases (14)". */
 void config_ignored(const struct config *config, struct buf *out);
-/* These have a line for each file that was loaded, and for each foreign option in files and arguments. They change only by loading. */
-struct bytes config_loaded_files(const struct config *config);
+/* Has a line for each foreign option in files and arguments. It changes only by loading. */
 struct bytes config_loaded_foreign(const struct config *config);
 /* Finds an option by its name or an alias. */
 bool config_find(const struct config *config, struct bytes name, size_t *out);
@@ -147,6 +146,8 @@ struct config_pair {
  * index of the wrong pair. */
 enum status config_set(struct config *config, const struct config_pair *pairs, size_t count, size_t *failed,
                        struct buf *error) MUST_CHECK;
+/* Replaces the table's default, unless the option is set. A rewritten file does not get the value. Call it before other threads start. */
+void config_set_default(struct config *config, int option, const char *text);
 /* Sets a CONFIG_STRING as a client would, also if it is not CONFIG_LIVE. */
 void config_put(struct config *config, int option, struct bytes text);
 void config_follow(struct config *config, int option, int64_t number); /* sets a CONFIG_INTEGER that another node dictates */

@@ -30,9 +30,6 @@ void config_know_foreign(struct config *config, const struct config_foreign *tab
 void config_know_files(struct config *config, const struct config_files *files) { config->files = files; }
 void config_ignored(const struct config *config, struct buf *out) { buf_put_bytes(out, buf_bytes(&config->ignored)); }
 void config_doubts(const struct config *config, struct buf *out) { buf_put_bytes(out, buf_bytes(&config->doubts)); }
-struct bytes config_loaded_files(const struct config *config) {
-    return buf_bytes(&config->loaded_files);
-}
 struct bytes config_loaded_foreign(const struct config *config) {
     return buf_bytes(&config->loaded_foreign);
 }
@@ -398,7 +395,6 @@ static void load_text(struct loading *l, const char *file, struct bytes text) {
     struct buf why = {0};
     l->file = file;
     l->line = 1;
-    buf_printf(&l->config->loaded_files, "%s\n", file);
     if (text_begin(&text, &why))
         for (; text.len; l->line++) load_line(l, text_take_line(&text));
     else

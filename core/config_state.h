@@ -33,7 +33,7 @@ struct config {
     const struct config_files *files; /* NULL: no files can be read */
     uint64_t (*memory_bytes)(void);   /* see config_know_memory */
     struct buf ignored, doubts;       /* see config_ignored and config_doubts */
-    struct buf loaded_files, loaded_foreign;
+    struct buf loaded_foreign;
     pthread_mutex_t lock;    /* guards the texts; held only while one is copied */
     pthread_mutex_t setting; /* held while options are set or rewritten */
 };

@@ -190,6 +190,24 @@ struct config *options_new(void) {
     return config;
 }
 
+void options_default_as_leaf(struct config *config) { config_set_default(config, OPTION_APPENDONLY, "no"); }
+
+/* KeyDB has the ACLs of Redis 6, which give a new user all channels. Redis 6 itself has no option that Redis 7 refuses. */
+static bool has_options_of_keydb(const struct config *config) {
+    struct bytes foreign = config_loaded_foreign(config);
+    return text_has(foreign, "server-threads\n") || text_has(foreign, "active-replica\n");
+}
+
+void options_complete(struct config *config) {
+    if (has_options_of_keydb(config)) config_set_default(config, OPTION_ACL_PUBSUB_DEFAULT, "allchannels");
+    if (config_has_text(config, OPTION_UPSTREAM)) {
+        options_default_as_leaf(config);
+    } else if (!config_bool(config, OPTION_APPENDONLY)) {
+        config_set_default(config, OPTION_SAVE, "3600 1 300 100 60 10000");
+        config_set_default(config, OPTION_STOP_WRITES_ON_BGSAVE_ERROR, "yes");
+    }
+}
+
 #define MAXMEMORY_LEAST_MB 32
 
 /* A leaf has only copies, which it can always evict. */
@@ -243,6 +261,8 @@ void options_log_doubts(const struct config *config, const char *file) {
     if (ignored.len)
         log_line(LOG_WARNING, "these options of Redis have no effect here (with their lines in %s): %.*s", file ? file : "the file",
                  (int)ignored.len, (char *)ignored.data);
+    if (config_loaded_foreign(config).len && !config_is_set(config, OPTION_BIND))
+        log_line(LOG_NOTICE, "clients connect only on 127.0.0.1, while Redis listens on all addresses; for that, write: bind * -::*");
     config_doubts(config, &doubts);
     for (struct bytes rest = buf_bytes(&doubts); rest.len;) {
         struct bytes line = text_take_line(&rest);

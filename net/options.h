@@ -230,14 +230,14 @@
     X("aof-load-truncated", AOF_LOAD_TRUNCATED, CONFIG_BOOL, CONFIG_LIVE, "yes", 0, 0, "",                                                           \
       "load an AOF of Redis whose last command or transaction is incomplete; no: exit with an error")                                                \
     /* Write-ahead log */                                                                                                                            \
-    X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "no", 0, 0, "", "keep a write-ahead log in dir, and replay it at the next start")                    \
+    X("appendonly", APPENDONLY, CONFIG_BOOL, 0, "yes", 0, 0, "", "keep a write-ahead log in dir, and replay it at the next start; no on a leaf")     \
     X("appendfsync", APPENDFSYNC, CONFIG_CHOICE, CONFIG_LIVE, "everysec", 0, 0, "no|everysec|always",                                                \
       "when the write-ahead log is synced to disk: when the kernel decides, every second, or before each reply")                                     \
     X("save", SAVE, CONFIG_SCHEDULE, CONFIG_LIVE | CONFIG_WORDS, "", 0, 0, "",                                                                       \
-      "pairs of SECONDS WRITES: write a checkpoint when both are reached, and at shutdown; a node with Redis files defaults to 3600 1 300 100 60 "   \
-      "10000")                                                                                                                                       \
+      "pairs of SECONDS WRITES: write a checkpoint when both are reached, and at shutdown; with appendonly no, the default is 3600 1 300 100 60 "    \
+      "10000, and an empty value runs the node from memory alone")                                                                                   \
     X("stop-writes-on-bgsave-error", STOP_WRITES_ON_BGSAVE_ERROR, CONFIG_BOOL, CONFIG_LIVE, "no", 0, 0, "",                                          \
-      "with save: after a checkpoint has failed, refuse writes and delay shutdown until one succeeds; a node with Redis files defaults to yes")      \
+      "with save: after a checkpoint has failed, refuse writes and delay shutdown until one succeeds; with appendonly no, the default is yes")       \
     X("auto-aof-rewrite-percentage", REWRITE_PERCENTAGE, CONFIG_INTEGER, CONFIG_LIVE, "100", 0, 1000000, "",                                         \
       "replace the write-ahead log with a new checkpoint once it reaches this percentage of the last checkpoint's size; 0: never")                   \
     X("auto-aof-rewrite-min-size", REWRITE_MIN_SIZE, CONFIG_BYTES, CONFIG_LIVE | CONFIG_CLAMPED, "64mb", 1 << 20, INT64_MAX, "",                     \
@@ -384,6 +384,9 @@ static inline int64_t options_busy_us(const struct config *config) {
 }
 /* Makes a config with both tables. */
 struct config *options_new(void);
+/* Sets the defaults that depend on other options. Call it when all options are loaded. */
+void options_complete(struct config *config);
+void options_default_as_leaf(struct config *config); /* a part of options_complete */
 /* Logs the options of Redis that have no effect here, and then config_doubts. `file` may be NULL. */
 void options_log_doubts(const struct config *config, const char *file);
 /* Logs a warning if the password begins or ends with a space. `source` says where it is from. */

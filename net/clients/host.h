@@ -118,7 +118,6 @@ struct host {
     bool has_own_data; /* dir had merged keys or a Raft log at the start, so the node starts without its object store */
     struct write_guards write_guards;
     const struct renames *renames; /* rename-command; NULL: none */
-    bool is_from_redis; /* see net/main/from_redis_posix.c */
     uint64_t run_id[2];
     _Atomic uint16_t port; /* that clients are served on; 0: none */
     _Atomic uint16_t http_port; /* of the page about this node, if users of other nodes' pages can reach it, too; else 0 */

@@ -21,7 +21,7 @@ bool user_files_has_aclfile(const struct host *h) { return config_has_text(h->co
 
 /* A user without channel rules has all channels in Redis 6 and none in Redis 7. The file does not name its version. */
 static void warn_of_channels(const struct host *h, const struct user *user, const struct bytes *words, size_t count) {
-    if (!h->is_from_redis || config_is_set(h->config, OPTION_ACL_PUBSUB_DEFAULT) || !user->enabled) return;
+    if (!config_loaded_foreign(h->config).len || config_is_set(h->config, OPTION_ACL_PUBSUB_DEFAULT) || !user->enabled) return;
     if (user->root.channels.all || user->root.channels.count || user->selector_count) return;
     for (size_t i = 1; i < count; i++)
         if (bytes_is(words[i], "resetchannels")) return;

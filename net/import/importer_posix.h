@@ -22,8 +22,6 @@ void importer_status(struct importer *i, struct import_status *out);
  * serves clients. False: the file cannot be loaded, and *error says why. */
 struct load_peers;
 bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf *error) MUST_CHECK;
-/* Marks an AOF older than `before` as seen, if it would be loaded without appendonly yes. */
-void importer_ignore_aof_before(const struct config *config, time_t before);
 
 /* The declarations below are private to this folder. */
 struct importer {

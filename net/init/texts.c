@@ -45,7 +45,7 @@ void texts_put_members(const struct plan *p, const char *cluster_name, struct bu
     put_defaults(p, "port 0 # no plain port\ntls-port 6380\nhttp-tls-port 8443\ngossip-port 16380\n" NO_CLIENT_CERTIFICATES, out);
     put_defaults(p, memory_lines(p), out);
     if (!config_is_set(p->config, OPTION_CLUSTER_NAME)) buf_printf(out, "cluster-name %s\n", cluster_name);
-    put_defaults(p, "appendonly yes\nobject-store-keep 86400 # a day of history, if there is an object-store\n", out);
+    put_defaults(p, "object-store-keep 86400 # a day of history, if there is an object-store\n", out);
     put_defaults(p, p->library->options, out);
     buf_put_bytes(out, buf_bytes(&p->options));
 }

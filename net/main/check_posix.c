@@ -90,7 +90,16 @@ static bool check_owner(struct app *a, const char *dir, const char *path) {
                 : BUF_FAIL(&a->error, "To fix that: chown -R %u %s", geteuid(), dir);
 }
 
-bool check_owners(struct app *a) { return each_data_file(a, OPTION_DIR, check_owner) && each_data_file(a, OPTION_SSD_DIR, check_owner); }
+/* The owner of the working directory may be right, as that of / is. */
+static bool check_default_dir(struct app *a) {
+    char here[PATH_MAX];
+    if (config_is_set(a->config, OPTION_DIR) || access(".", W_OK) == 0) return true;
+    const char *why = strerror(errno);
+    return BUF_FAIL(&a->error, "cannot write to the working directory %s: %s. A node keeps its data there; choose another with --dir PATH",
+                    getcwd(here, sizeof here) ? here : ".", why);
+}
+
+bool check_owners(struct app *a) { return check_default_dir(a) && each_data_file(a, OPTION_DIR, check_owner) && each_data_file(a, OPTION_SSD_DIR, check_owner); }
 
 /* Reads the file's first record, which is nearly always its header. */
 static bool check_header(struct app *a, const char *dir, const char *path) {
@@ -186,7 +195,6 @@ static bool check_http_bind(struct app *a) {
 /* ---------------------------------------------------------------- all checks */
 
 static void check_member(struct app *a, struct peer_ports *gossip) {
-    a->host.is_from_redis = from_redis_adopt(a->config, false);
     report(a, leaf_is_not_meant(a));
     report(a, peering_check(a, gossip));
     report(a, start_check(a));

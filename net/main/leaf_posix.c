@@ -43,6 +43,7 @@ static const struct {
 static bool is_default(size_t option, struct bytes value) {
     struct config *defaults = options_new();
     struct buf usual = {0};
+    options_default_as_leaf(defaults);
     config_text(defaults, (int)option, &usual);
     bool is_equal = bytes_equal(value, buf_bytes(&usual));
     buf_fini(&usual);
@@ -83,7 +84,7 @@ static bool check_addresses(struct bytes text, struct buf *error) {
     return good;
 }
 
-/* The default is allowed, so that `appendonly no` is no error. */
+/* A leaf's default is allowed, so that `appendonly no` is no error. */
 static bool allows(size_t option, struct bytes value, struct buf *error) {
     const char *why = NULL;
     if (option == OPTION_UPSTREAM) return check_addresses(value, error);

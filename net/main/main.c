@@ -134,7 +134,7 @@ static bool load_options(struct app *a, int argc, char **argv) {
     int first = a->config_file ? 2 : 1;
     a->argc = argc - first;
     a->argv = argv + first;
-    return config_load_all(a->config, a->config_file, a->argc, a->argv, &a->error) == STATUS_OK && renames_read(a->config, &a->renames, &a->error);
+    return start_load_options(a, a->config, &a->error) && renames_read(a->config, &a->renames, &a->error);
 }
 
 /* ---------------------------------------------------------------- running */
@@ -246,9 +246,7 @@ static bool open_clients(struct app *a) {
                                .run = port_run, .usage = port_usage, .traffic = port_traffic, .memory_bytes = os_memory_bytes, .arg = a};
     a->importer = importer_new(&a->host);
     jobs_init(&a->jobs, wake_sessions, a);
-    bool is_from_redis = !upstream_is_wanted(a->config) && from_redis_adopt(a->config, true);
     host_init(&a->host, a->node, a->config, &ports);
-    a->host.is_from_redis = is_from_redis;
     a->host.renames = a->renames;
     a->host.config_file = a->config_file;
     atomic_store(&a->host.loading, !a->host.upstream);
@@ -441,7 +439,6 @@ static int run_node(struct app *a) {
     if (tls_is_wanted(a->config)) tls_reuse_buffers();
     libraries_release_pages();
     if (config_integer(a->config, OPTION_MAXMEMORY)) mem_share_arena();
-    from_redis_keep_ignoring(a->config);
     int signals = take_signals();
     if (signals < 0) return complain(a);
     int code = upstream_is_wanted(a->config) ? run_leaf(a, signals) : run_member(a, signals);

@@ -106,8 +106,8 @@ static void compare_options(struct reloader *r) {
     struct buf why = {0}, names = {0};
     struct config *fresh = options_new();
     config_know_memory(fresh, os_memory_bytes);
-    enum status status = config_load_all(fresh, r->app->config_file, r->app->argc, r->app->argv, &why);
-    for (int i = 0; i < OPTION_COUNT && status == STATUS_OK; i++) {
+    bool is_valid = start_load_options(r->app, fresh, &why);
+    for (int i = 0; i < OPTION_COUNT && is_valid; i++) {
         uint64_t hash = hash_of_option(fresh, i);
         if (hash != r->app->loaded[i] && hash != hash_of_option(r->app->config, i)) buf_printf(&names, " %s", option_table[i].name);
     }

@@ -2,6 +2,7 @@
 
 #include <arpa/inet.h>
 #include <stdlib.h>
+#include <unistd.h>
 
 #include "core/config_posix.h"
 #include "core/cores_posix.h"
@@ -10,6 +11,30 @@
 #include "core/os_posix.h"
 #include "net/clients/accounts.h"
 #include "net/node/defrag.h"
+
+/* Redis works in dir, so the relative paths of its configuration begin there. */
+static void find_files_in_dir(struct config *config) {
+    static const int options[] = {
+        OPTION_ACLFILE,         OPTION_TLS_CERT_FILE,        OPTION_TLS_KEY_FILE,        OPTION_TLS_CA_CERT_FILE,
+        OPTION_TLS_CA_CERT_DIR, OPTION_TLS_CLIENT_CERT_FILE, OPTION_TLS_CLIENT_KEY_FILE, OPTION_TLS_CLIENT_CA_CERT_FILE};
+    for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
+        char *name = config_c_string(config, options[i]);
+        struct buf path = {0};
+        config_string(config, OPTION_DIR, &path);
+        buf_printf(&path, "/%s", name);
+        const char *in_dir = buf_c_string(&path);
+        if (*name && *name != '/' && access(name, F_OK) != 0 && access(in_dir, F_OK) == 0) config_put(config, options[i], bytes_str(in_dir));
+        mem_free(name);
+        buf_fini(&path);
+    }
+}
+
+bool start_load_options(const struct app *a, struct config *config, struct buf *error) {
+    if (config_load_all(config, a->config_file, a->argc, a->argv, error) != STATUS_OK) return false;
+    options_complete(config);
+    find_files_in_dir(config);
+    return true;
+}
 
 bool is_loopback(const char *host) {
     struct in_addr v4;

@@ -45,6 +45,8 @@ static inline int64_t us_until(const struct node *node, int64_t due_us) { return
 static inline void gossip_for(struct app *a, int64_t us) { replicator_run(a->replicator, a->node, -1, node_now(a->node).mono_us + us); }
 uint32_t start_thread_count(const struct app *a);
 void wake_sessions(void *app); /* lets parked sessions try again, also those of leaves */
+/* Loads the app's file, the environment and its arguments into `config`. False: *error says why. */
+bool start_load_options(const struct app *a, struct config *config, struct buf *error);
 /* Needs the replicator and the address. False: a->error says why. */
 bool start_node(struct app *a);
 /* Shrinks the log after maxmemory was lowered, since the log counts towards the memory bound. */
@@ -58,15 +60,6 @@ bool check_take_flag(int *argc, char **argv);
 /* Needs the loaded options. Prints warnings and errors, and returns the exit code. */
 bool check_owners(struct app *a); /* of the files in dir and ssd-dir; also for a start. False: a->error says why */
 int check_config(struct app *a);
-
-/* from_redis_posix.c: a node that takes the place of a Redis gets the defaults on which Redis's files rely, above all that of `save`. */
-
-/* Returns true if the options or the data in dir are from Redis, Valkey or KeyDB. It has then set and logged those defaults. Call it
- * before clients are served. `marks_dir`: dir is claimed, and gets a marker file. */
-bool from_redis_adopt(struct config *config, bool marks_dir);
-/* Release 0.2.0 ran beside an AOF without loading it. That AOF is outdated, so an upgrade must not load it. Call it before dir is
- * claimed. */
-void from_redis_keep_ignoring(const struct config *config);
 
 /* leaf_posix.c: the options and the node of a leaf (net/leaf), which has no peers and no files. */
 

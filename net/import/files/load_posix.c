@@ -12,7 +12,6 @@
 #include <fcntl.h>
 #include <stdio.h>
 #include <stdlib.h>
-#include <sys/stat.h>
 #include <unistd.h>
 
 #include "core/clock_posix.h"
@@ -415,8 +414,6 @@ static void report(const struct load *l, const struct import_status *status, int
     log_line(status->import_skipped ? LOG_WARNING : LOG_NOTICE, "%s is loaded: %lld keys in %lld ms%s%s", path_of(l),
              (long long)status->import_keys, (long long)took_us / 1000, status->import_skipped ? "; left out: " : "",
              status->import_skipped_names);
-    if (l->files->is_aof && !config_bool(l->importer->host->config, OPTION_APPENDONLY))
-        log_line(LOG_WARNING, "Redis logged each write, and this node does not: set appendonly yes, or a crash loses the latest writes");
     if (status->import_failed)
         log_line(LOG_WARNING, "%lld commands of %s have FAILED, so their keys differ from those of Redis: %s",
                  (long long)status->import_failed, path_of(l), status->import_failed_names);
@@ -459,12 +456,19 @@ static bool load_if_due(struct load *l, struct buf *error) {
     return good || BUF_FAIL(error, "cannot load %s: %s", path_of(l), status.import_last_error);
 }
 
+/* Redis ignores an AOF by default, so a Redis that left both files may have been writing either. */
+static void refuse_to_guess(const struct config *config, const struct redis_files *aof, struct redis_files *dump) {
+    if (!aof->path || !dump->path || dump->error.len || config_is_set(config, OPTION_APPENDONLY)) return;
+    buf_printf(&dump->error, "%s is there too, and one of them may be outdated. If Redis had appendonly yes, set that here. Otherwise remove the AOF",
+               aof->path);
+}
+
 static bool takes_aof(const struct config *config, const struct redis_files *aof, const struct redis_files *dump) {
-    return aof->path && (config_is_set(config, OPTION_APPENDONLY) ? config_bool(config, OPTION_APPENDONLY) : !dump->path);
+    return aof->path && config_bool(config, OPTION_APPENDONLY) && (config_is_set(config, OPTION_APPENDONLY) || !dump->path);
 }
 
 static void report_unused(const struct load *l) {
-    if (!l->unused->path || is_marked(l->unused, SEEN)) return;
+    if (!l->unused->path || l->files->error.len || is_marked(l->unused, SEEN)) return;
     if (l->unused->is_aof)
         pass_over(l, l->unused, "appendonly is no, but the AOF MAY HAVE NEWER DATA. Only a first start with appendonly yes loads it");
     else
@@ -474,6 +478,7 @@ static void report_unused(const struct load *l) {
 bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf *error) {
     const struct config *config = i->host->config;
     struct redis_files dump = redis_files_open_dump(config), aof = redis_files_open_aof(config);
+    refuse_to_guess(config, &aof, &dump);
     bool is_aof = takes_aof(config, &aof, &dump);
     struct load l = {i, is_aof ? &aof : &dump, is_aof ? &dump : &aof, .peers = peers};
     report_unused(&l);
@@ -487,13 +492,4 @@ bool importer_load_file(struct importer *i, struct load_peers *peers, struct buf
     redis_files_close(&dump);
     redis_files_close(&aof);
     return good;
-}
-
-void importer_ignore_aof_before(const struct config *config, time_t before) {
-    struct stat about;
-    if (config_is_set(config, OPTION_APPENDONLY)) return;
-    struct redis_files dump = redis_files_open_dump(config), aof = redis_files_open_aof(config);
-    if (takes_aof(config, &aof, &dump) && (stat(aof.path, &about) != 0 || about.st_mtime <= before)) mark_seen(&aof);
-    redis_files_close(&dump);
-    redis_files_close(&aof);
 }

@@ -94,7 +94,7 @@ pack() {
     build copy --quiet --chown $user:$user "$container" "$work/data" /
     build config --user $user:$user --workingdir /data --volume /data --port 6379 --port 16379 --stop-signal SIGTERM \
         --entrypoint '["/usr/bin/anneal-server"]' --cmd '' \
-        --env PATH=/usr/bin --env 'ANNEAL_BIND=0.0.0.0 -::' --env ANNEAL_APPENDONLY=yes \
+        --env PATH=/usr/bin --env 'ANNEAL_BIND=0.0.0.0 -::' \
         --label org.opencontainers.image.title=anneal --label "org.opencontainers.image.version=$VERSION" \
         --label 'org.opencontainers.image.description=A cache for Redis clients that takes writes on every node' "$container"
     build commit --quiet --rm --disable-compression=false "$container" "oci-archive:$work/image.tar:anneal:$VERSION" >/dev/null
