@@ -89,6 +89,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     for (uint32_t s = 0; s < config->shard_count; s++) shard_view_changed(g, s);
     members_start(g);
     g->own.since_us = g->now.mono_us;
+    g->own.is_new = true;
     return g;
 }
 
@@ -261,7 +262,7 @@ static int64_t do_what_is_due(struct gossip *g, enum gossip_event_kind event) {
     post_marks_release(g);
     next = min_i64(next, tokens_tick(g));
     next = min_i64(next, transfers_tick(g));
-    joining_is_over(g);
+    joining_tick(g);
     next = min_i64(next, retire_tick(g));
     trips_tick(g);
     lost_writes_tick(g);
@@ -305,6 +306,7 @@ int64_t gossip_step(struct gossip *g, const struct gossip_event *event, struct n
 void gossip_recovered(struct gossip *g, struct bytes table) {
     pthread_mutex_lock(&g->lock);
     g->own.recovered = true;
+    if (!table.len) g->own.is_new = false;
     g->own.previous_process = members_owner(g, table);
     g->now = look_at_clock(g);
     members_restore(g, table, true);

@@ -92,7 +92,10 @@ struct gossip_config {
     struct retire_config retire; /* its functions get applied.self */
     int64_t away_ms; /* eviction does not count on a member that was silent for so long */
     int64_t join_patience_ms; /* see gossip_has_joined: the longest that this takes, */
-    bool join_follows_progress; /* counted from the last progress, and not from the start */
+    bool join_follows_progress; /* counted from the last progress, and not from the start. A new node then has no limit */
+    /* True if the host of this address has refused a connection, so that no node runs there. Never blocks: gossip_step asks again and again,
+     * with the lock of gossip. NULL: no address is silent. */
+    bool (*is_vacant)(void *arg, const char *address);
     unsigned level;           /* the format level at which this node starts (levels.c); 0: the first */
     bool founds;              /* it goes to the highest level by itself when it is sure that the cluster is new */
     int64_t new_cluster_ms;   /* with nobody to join, it waits so long for members of an older cluster before it is sure */

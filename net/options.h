@@ -125,10 +125,11 @@
     TLS_OPTIONS(X)                                                                                                                                   \
     /* Cluster */                                                                                                                                    \
     X("join", JOIN, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST, "", 0, 0, "",                                                                         \
-      "gossip addresses of nodes to join, as host:port,host:port; the default port is the gossip-port of this node; one reachable node is enough, "  \
-      "and it may start later; a DNS name stands for all its addresses, and is resolved again every few seconds")                                    \
+      "gossip addresses of nodes to join, as host:port,host:port; the default port is the gossip-port of this node; one node with the data is "      \
+      "enough, and it may start later; a DNS name stands for all its addresses, and is resolved again every few seconds")                            \
     X("join-patience-ms", JOIN_PATIENCE_MS, CONFIG_INTEGER, CONFIG_AUTO, "60000", 0, 86400000, "",                                                   \
-      "longest time that a starting node answers LOADING during its initial sync; auto: for as long as the sync makes progress, and 60 s more")      \
+      "longest time that a starting node answers LOADING during its initial sync; auto: no limit for a new node, and for one with its own data "     \
+      "as long as the sync makes progress, and 60 s more")                                                                                           \
     X("new-cluster-ms", NEW_CLUSTER_MS, CONFIG_INTEGER, 0, "6000", 0, 86400000, "",                                                                  \
       "how long an empty node with no peer to join waits for nodes of an older release to connect, before it takes the highest format level; also "  \
       "how long a node whose join resolves only to itself looks for peers before it serves clients")                                                 \

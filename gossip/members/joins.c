@@ -373,11 +373,22 @@ bool joins_may_hide_node(struct gossip *g) {
     return false;
 }
 
+struct join *joins_unanswered(const struct gossip *g) {
+    EACH_ENTRY(e, g) {
+        if (e->kind == JOIN_HINTS) break;
+        EACH_JOIN(j, e) {
+            bool has_answered = j->answered || j->is_self || j->self_us || j->is_vacant;
+            if (!has_answered && !is_address_known(g, j->address) && !is_of_unused_family(e, j)) return j;
+        }
+    }
+    return NULL;
+}
+
 /* ------------------------------------------------------------ with a mesh */
 
 void joins_hint(struct gossip *g, const char *addresses) { set_addresses(g, &g->joins.entries[g->joins.count - 1], addresses); }
 
-enum { MESH_SILENT, MESH_ANSWERED, MESH_HAS_MEMBER };
+enum { MESH_SILENT, MESH_VACANT, MESH_ANSWERED, MESH_HAS_MEMBER };
 
 /* Writes each address, NUL-terminated, and a MESH_ state byte. */
 void joins_write_settled(struct gossip *g, struct buf *out) {
@@ -386,7 +397,7 @@ void joins_write_settled(struct gossip *g, struct buf *out) {
             if (e->kind == JOIN_HINTS) return;
             const struct member *m = member_find(g, j->found);
             buf_put(out, j->address, strlen(j->address) + 1);
-            buf_put_byte(out, m && is_alive(g, m) ? MESH_HAS_MEMBER : j->answered ? MESH_ANSWERED : MESH_SILENT);
+            buf_put_byte(out, m && is_alive(g, m) ? MESH_HAS_MEMBER : j->answered ? MESH_ANSWERED : j->is_vacant ? MESH_VACANT : MESH_SILENT);
         }
     }
 }
@@ -398,7 +409,8 @@ void joins_read_settled(struct gossip *g, struct bytes settled) {
             size_t len = strlen(j->address) + 1;
             if (e->kind == JOIN_HINTS || settled.len <= len || memcmp(settled.data, j->address, len) != 0) return;
             j->is_in_mesh = settled.data[len] == MESH_HAS_MEMBER;
-            if (settled.data[len] != MESH_SILENT) e->answered = j->answered = true;
+            j->is_vacant = settled.data[len] == MESH_VACANT;
+            if (settled.data[len] >= MESH_ANSWERED) e->answered = j->answered = true;
             if (j->is_in_mesh) j->unanswered = 0;
             settled = bytes_of(settled.data + len + 1, settled.len - len - 1);
         }

@@ -24,6 +24,7 @@ struct join {
     int link;
     bool up, is_self;
     bool answered;           /* another node has answered there at some time */
+    bool is_vacant;          /* its host has refused a connection (gossip_config.is_vacant) */
     bool is_ungrouped;       /* the node that answered has no group */
     bool is_in_mesh;         /* the mesh has found a member there, so this gossip needs no link */
     int64_t self_us;         /* when this node last found itself there; 0: never */
@@ -61,6 +62,7 @@ void joins_note_table(struct gossip *g, const struct member *m);                
 bool joins_may_hide_node(struct gossip *g);       /* a node that no member knows may be at one of the addresses */
 bool members_are_joining(struct gossip *g);       /* no node answers at some address, or some name has none */
 const char *joins_silent(const struct gossip *g); /* an entry where a cluster may be that has not answered; NULL: there is none */
+struct join *joins_unanswered(const struct gossip *g); /* an address that may have an unknown node, and is not vacant; NULL: none */
 void members_hangup_join(struct gossip *g, struct join *j);
 
 const char *joins_failed(const struct gossip *g);     /* an entry whose last lookup got no answer; NULL: there is none */

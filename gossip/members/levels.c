@@ -155,9 +155,12 @@ void levels_save(const struct gossip *g, struct wire_writer *w) {
     wire_u64(w, g->levels.starts + 1);
 }
 
-void levels_recover(struct gossip *g, struct wire_reader *r) {
-    g->levels.is_newborn = members_section(r, SECTION_UNFOUNDED);
-    if (g->levels.is_newborn) g->levels.starts = wire_read_u64(r);
+void levels_recover(struct gossip *g, struct wire_reader *r, bool is_own) {
+    bool is_newborn = members_section(r, SECTION_UNFOUNDED);
+    uint64_t starts = is_newborn ? wire_read_u64(r) : 0;
+    if (!is_own) return;
+    g->levels.is_newborn = is_newborn;
+    g->levels.starts = starts;
 }
 
 bool levels_ask_data(const struct gossip *g) { return g->now.mono_us >= g->levels.next_us && is_unfounded(g) && may_found(g); }

@@ -286,6 +286,7 @@ void members_start_over(struct gossip *g, const char *why) {
     g->config.self_index = index;
     g->own.epoch++;
     g->own.recovered = false;
+    g->own.is_new = !g->own.has_writes;
     g->own.members_changed = true; /* the saved table contains this node's id */
     if (g->config.applied.resetting) g->config.applied.resetting(g->config.applied.self);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
@@ -612,6 +613,8 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     if (from->up && (asks & ASKS_ANSWER || from->owed_token)) members_send(g, from, false);
 }
 
+bool members_save_as_new(const struct gossip *g) { return g->own.is_new && !g->config.is_mesh && (g->known_count || joins_name_others(g)); }
+
 void members_write(struct gossip *g, struct buf *out) {
     struct wire_writer w;
     wire_init(&w, g->config.replicas);
@@ -619,6 +622,7 @@ void members_write(struct gossip *g, struct buf *out) {
     places_write(g, &w, NAMES_ALL);
     groups_save(g, &w);
     levels_save(g, &w);
+    if (members_save_as_new(g)) wire_u64(&w, SECTION_UNSYNCED);
     wire_end(&w, out);
 }
 
@@ -684,7 +688,8 @@ void members_restore(struct gossip *g, struct bytes table, bool is_own) {
     }
     places_read(g, &r);
     groups_restore(g, &r, is_own);
-    if (is_own) levels_recover(g, &r);
+    levels_recover(g, &r, is_own);
+    if (!members_section(&r, SECTION_UNSYNCED) && !g->config.is_mesh) g->own.is_new = false;
     wire_close(&r);
 }
 
@@ -701,6 +706,7 @@ void members_link(struct gossip *g, int link, bool up) {
         if (m->up) window_end(g, m);
         m->up = up;
         if (up) {
+            m->is_vacant = false;
             window_begin(g, m);
             m->owes_greeting = atomic_load(&g->paused);
             if (!m->owes_greeting) members_send(g, m, true);
@@ -712,6 +718,7 @@ void members_link(struct gossip *g, int link, bool up) {
     }
     if (j) {
         j->up = up;
+        j->is_vacant = j->is_vacant && !up;
         j->said_us = 0;
     }
 }

@@ -8,6 +8,7 @@
  *   both    the format level, and what keeps it from rising (levels.c)
  *   group   the addresses of `join` that the mesh has settled, and those of members that now belong to another group
  *   group   whether the mesh has joined, and whether it keeps this node out
+ *   mesh    whether the node is new, and so must wait for each address of `join`
  *   mesh    that the group has refused this node. It then leaves the mesh, where it would count as a group */
 #include "gossip/members/levels.h"
 
@@ -26,7 +27,7 @@ struct outlook {
     struct sighting *members; /* this group's members, and the reachable ones of other groups */
     uint32_t count;
     struct buf settled; /* see joins_write_settled */
-    bool joined, accepted, answered, several, refused;
+    bool joined, is_new, accepted, answered, several, refused;
     enum unfit unfit;
     struct level_outlook levels;
 };
@@ -56,6 +57,7 @@ static struct outlook look(struct gossip *g) {
     gossip_enter(g);
     struct outlook out = {.members = mem_alloc((g->known_count + 1) * sizeof *out.members),
                           .joined = g->own.joined,
+                          .is_new = g->own.is_new,
                           .accepted = g->mismatch.accepted,
                           .answered = has_answer(g),
                           .refused = g->groups.refused,
@@ -131,6 +133,7 @@ static void teach_mesh(struct gossip *g, const struct outlook *group) {
     gossip_enter(g);
     follow_members(g, group);
     levels_teach_mesh(g, &group->levels);
+    g->own.is_new = group->is_new && !g->own.has_writes;
     bool leaves = group->refused && !g->own.leaving;
     struct now now = g->now;
     pthread_mutex_unlock(&g->lock);

@@ -35,7 +35,7 @@ _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a l
 enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
 
 /* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
-enum section { SECTION_SENDER = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577, SECTION_GROUP = 0x677270 };
+enum section { SECTION_SENDER = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577, SECTION_GROUP = 0x677270, SECTION_UNSYNCED = 0x756e73 };
 
 /* Whether a node takes its cluster for a new one (levels.c). */
 enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
@@ -121,6 +121,7 @@ struct member {
     int64_t last_message_us; /* when it last sent something to this node; 0: never */
     bool owns_address;  /* it was the last to answer at its address */
     bool replaced;      /* another node is at its address now: it is not dialled */
+    bool is_vacant;     /* its host has refused a connection (gossip_config.is_vacant) */
     int link;           /* -1: none */
     bool up;            /* the link has a connection, */
     bool broadcasts;    /* also for broadcasts */
@@ -285,6 +286,7 @@ struct gossip {
         int64_t since_us;     /* when gossip began to run */
         bool begun, joined;   /* it has; this node has the data of the others */
         bool has_writes, has_values; /* the two steps to that (joining.c) */
+        bool is_new;                 /* neither this process nor the data that it has loaded have ever finished an initial sync */
         bool lacks_persistent;       /* the first scan for keys without a TTL has not ended (fill.c) */
         bool stops, leaving;
         int64_t refused_us;   /* when a member last said that the cluster has no place for this node; 0: never */
@@ -425,7 +427,7 @@ void levels_start(struct gossip *g);
 /* Returns when to call again. `has_old_data`: this node has writes of a process that is no member; it counts only if levels_ask_data. */
 int64_t levels_tick(struct gossip *g, bool has_old_data);
 void levels_save(const struct gossip *g, struct wire_writer *w); /* the end of the table that is saved, */
-void levels_recover(struct gossip *g, struct wire_reader *r);    /* and of the one that came with the data of the disk */
+void levels_recover(struct gossip *g, struct wire_reader *r, bool is_own);    /* and of the one that came with the data of the disk */
 bool levels_ask_data(const struct gossip *g);
 uint64_t levels_asks(const struct gossip *g); /* this node's bits of the field `asks` */
 bool levels_are_announced(uint64_t asks);          /* false for releases before format levels */
@@ -491,6 +493,7 @@ void members_link(struct gossip *g, int link, bool up);
 void members_greet(struct gossip *g);                   /* a pause has ended */
 void members_save(struct gossip *g);                    /* if the table has changed */
 void members_write(struct gossip *g, struct buf *out);  /* appends the table, in the form that is saved */
+bool members_save_as_new(const struct gossip *g);       /* the saved table tells the next process to go on with the first sync */
 struct replica_id members_owner(struct gossip *g, struct bytes table); /* the process of this node that saved it; {0}: none did */
 void members_restore(struct gossip *g, struct bytes table, bool is_own); /* is_own: it came with the data of this node's disk */
 bool members_still_fit(struct gossip *g, struct bytes table); /* this node saved it, in its present group, and had not left */

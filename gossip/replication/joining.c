@@ -2,12 +2,17 @@
  *
  * It has joined when it has all that each node which it hears had at some time since it started (points.c). That is enough if one of these had joined
  * itself. If all of them have just started, another one may have the data. Then it also waits for the nodes that others know of, and for those at the
- * addresses of `join`, but only for some seconds, since they may be down. A node that takes a connection is not down (one_way.c).
+ * addresses of `join`:
+ *
+ * - A node that has loaded its own data waits for some seconds. Then it serves these data, as one side of a partition. So a cluster restarts
+ *   although one member is lost. A node that takes a connection gets longer (one_way.c).
+ * - A **new** node has nothing to serve, and silence does not say that there is no cluster. It waits until each of these nodes has answered, or its
+ *   host has refused a connection. New nodes that hear it wait with it. It stays new over restarts, until it has joined.
  *
  * A node that has reached only itself has not joined, nor has one whose name in `join` has no address yet. It looks for others for new_cluster_ms. Then
  * it goes on alone, since the first pod of a service must become ready before the second one is started.
  *
- * A failed lookup does not say that a name has no address. So an empty node waits for the answer, and without a limit if it has found no other node.
+ * A failed lookup does not say that a name has no address. So an empty node waits for the answer.
  * Else a rollout would replace all nodes with empty ones while DNS is down.
  *
  * In a group, it also waits until the mesh has joined, and for the members of its group that are up there (members/mesh.c).
@@ -17,8 +22,8 @@
  * A node that has room also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
  * the only copies.
  *
- * After join_patience_ms without progress the node takes what it has, unless it is stranded (foreign.c). A time that the user has set counts from
- * the start. */
+ * After join_patience_ms without progress the node takes what it has, unless it is new or stranded (foreign.c). A time that the user has set counts
+ * from the start, and also holds for a new node. */
 #include "gossip/replication/joining.h"
 
 #include <stdio.h>
@@ -28,7 +33,10 @@
 
 #define ALONE_MS 3000
 #define ALONE_TRIPS 6 /* two connections, a table and a digest */
+#define PROBE_MS 2000 /* nodes that start together have answered by then */
+#define STILL_MS 1000 /* a step that is so late shows that the process stood still */
 #define NOTE_MS 5000
+#define NOTE_SILENCE_MS 60000
 
 static int64_t stalled_us(const struct gossip *g) { return g->now.mono_us - max_i64(g->own.since_us, g->replication->copying.progress_us); }
 
@@ -39,7 +47,48 @@ bool joining_is_overdue(const struct gossip *g) {
 /* A copy that could not begin has not stalled. */
 static bool is_late(const struct gossip *g) {
     int64_t patience_us = g->config.join_patience_ms * MS;
+    if (g->own.is_new) return joining_is_overdue(g);
     return joining_is_overdue(g) || (stalled_us(g) >= patience_us && g->now.mono_us - g->replication->copying.blocked_us >= patience_us);
+}
+
+/* --------------------------------------------------------------- a new node */
+
+static bool sends_digests(const struct gossip *g, const struct member *m) { return m->beat_us && member_status_of(g, m) < MEMBER_DOWN; }
+
+/* A member that had the data is awaited also while it restarts. */
+static struct member *silent_member(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->known_count; i++) {
+        struct member *m = g->known[i];
+        if (!member_counts(m) || m->unidentified || m->replaced || sends_digests(g, m)) continue;
+        if (!m->is_vacant || g->replication->copying.has_met_joined) return m;
+    }
+    return NULL;
+}
+
+/* An address may lead to another group, so a node in a group leaves `join` to its mesh. */
+static struct join *silent_join(const struct gossip *g) { return *g->config.group && !g->config.is_mesh ? NULL : joins_unanswered(g); }
+
+bool joining_seeks(const struct gossip *g) { return g->own.is_new && (silent_member(g) || silent_join(g)); }
+
+static const struct member *seeking_member(const struct gossip *g) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
+        const struct member *m = g->members[i];
+        if (member_counts(m) && sends_digests(g, m) && m->replication->report.seeks) return m;
+    }
+    return NULL;
+}
+
+static bool may_miss_cluster(const struct gossip *g) { return joining_seeks(g) || (g->own.is_new && seeking_member(g)); }
+
+static bool is_vacant(const struct gossip *g, const char *address) { return !g->config.is_vacant || g->config.is_vacant(g->config.arg, address); }
+
+/* One silent address is enough to wait, so the next is probed only after that one. */
+static void probe_silent(struct gossip *g) {
+    if (!g->own.is_new || g->now.mono_us - g->own.since_us < PROBE_MS * MS) return;
+    for (struct member *m; (m = silent_member(g)); m->is_vacant = true)
+        if (m->is_vacant || m->up || !is_vacant(g, m->address)) return;
+    for (struct join *j; (j = silent_join(g)); j->is_vacant = true)
+        if (j->up || !is_vacant(g, j->address)) return;
 }
 
 /* ------------------------------------------------------------------- writes */
@@ -113,6 +162,16 @@ static bool has_waited_for_silent(const struct gossip *g) {
     return waited_us >= wait_us + ALONE_TRIPS * trip_us && !one_way_awaits_answer(g);
 }
 
+static bool has_stood_still(const struct gossip *g) {
+    return g->now.mono_us - g->replication->copying.stepped_us > (g->config.heartbeat_ms + STILL_MS) * MS;
+}
+
+/* A process that stood still has heard nobody, however long its peers seem to have been silent. */
+static bool has_just_resumed(const struct gossip *g) {
+    const struct copying *c = &g->replication->copying;
+    return has_stood_still(g) || (c->resumed_us && g->now.mono_us - c->resumed_us < ALONE_MS * MS);
+}
+
 static bool has_joined(struct gossip *g) {
     int64_t waited_us = g->now.mono_us - g->own.since_us;
     bool heard = false, settled = !members_are_joining(g) && !one_way_awaits_answer(g), lacks = false, sure = false;
@@ -130,6 +189,8 @@ static bool has_joined(struct gossip *g) {
         sure = sure || m->replication->report.joined;
         lacks = lacks || !has_what_it_had(g, m);
     }
+    g->replication->copying.has_met_joined |= sure;
+    if (!sure && (may_miss_cluster(g) || has_just_resumed(g))) return false;
     if (!heard && is_searching(g, waited_us)) return false;
     if ((!sure && awaits_lookup(g)) || awaits_link(g)) return false;
     return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || has_waited_for_silent(g))));
@@ -153,7 +214,14 @@ static bool has_writes_of_others(struct gossip *g) {
 int64_t founding_tick(struct gossip *g) { return levels_tick(g, levels_ask_data(g) && has_writes_of_others(g)); }
 
 void joining_begin(struct gossip *g) {
-    if (!g->own.begun) g->own.since_us = g->now.mono_us;
+    struct copying *c = &g->replication->copying;
+    if (!g->own.begun) {
+        g->own.since_us = g->now.mono_us;
+        g->own.members_changed |= members_save_as_new(g);
+    } else if (has_stood_still(g)) {
+        c->resumed_us = g->now.mono_us;
+    }
+    c->stepped_us = g->now.mono_us;
     g->own.begun = true;
 }
 
@@ -253,6 +321,24 @@ static uint32_t shards_left(const struct gossip *g) {
     return most;
 }
 
+#define GIVE_UP "or restart with join-patience-ms 0 to serve without its data"
+
+/* Returns false if this node waits for no silent node. */
+static bool describe_silence(const struct gossip *g, char text[FIRST_COPY_TEXT_MAX]) {
+    if (!g->own.is_new || g->now.mono_us - g->own.since_us < ALONE_MS * MS) return false;
+    const struct member *silent = silent_member(g), *seeker = seeking_member(g);
+    const struct join *j = joins_unanswered(g);
+    if (silent)
+        snprintf(text, FIRST_COPY_TEXT_MAX, "waiting for member %.150s, which does not answer. Start it, send ANNEAL FORGET if it is lost, " GIVE_UP,
+                 member_name(silent).text);
+    else if (j)
+        snprintf(text, FIRST_COPY_TEXT_MAX, "waiting for %.150s of join, which does not answer. Check that node and the network, remove it from join, " GIVE_UP,
+                 j->address);
+    else if (seeker)
+        snprintf(text, FIRST_COPY_TEXT_MAX, "waiting with member %.150s for a node that does not answer; its log file says which", member_name(seeker).text);
+    return silent || j || seeker;
+}
+
 static struct first_copy describe(const struct gossip *g) {
     struct first_copy c = {.word = "done", .values_left = values_left(g)};
     double megabytes = (double)g->stats.bytes_received / 1e6;
@@ -267,7 +353,7 @@ static struct first_copy describe(const struct gossip *g) {
         snprintf(c.text, sizeof c.text, "%u of %u shards copied, %.1f MB received", all - left, all, megabytes);
     else if (unresolved)
         snprintf(c.text, sizeof c.text, "waiting for DNS to resolve %.68s", unresolved);
-    else
+    else if (!describe_silence(g, c.text))
         snprintf(c.text, sizeof c.text, "waiting for peers, %.1f MB received", megabytes);
     return c;
 }
@@ -275,11 +361,13 @@ static struct first_copy describe(const struct gossip *g) {
 /* A copy that takes less than NOTE_MS leaves no line. */
 static void note_progress(struct gossip *g) {
     struct copying *c = &g->replication->copying;
-    if (!c->progress_us || g->own.joined || g->foreign.stranded) return;
+    int64_t every_ms = c->noted_us && !c->progress_us ? NOTE_SILENCE_MS : NOTE_MS;
+    if ((!c->progress_us && !g->own.is_new) || g->own.joined || g->foreign.stranded) return;
     if (is_late(g)) {
+        if (!c->progress_us && !c->noted_us) return;
         gossip_note(g, "the initial sync %s (join-patience-ms), so this node serves with what it has: %s",
                     joining_is_overdue(g) ? "takes too long" : "has stalled", describe(g).text);
-    } else if (g->now.mono_us - max_i64(c->noted_us, g->own.since_us) >= NOTE_MS * MS) {
+    } else if (g->now.mono_us - max_i64(c->noted_us, g->own.since_us) >= every_ms * MS) {
         c->noted_us = g->now.mono_us;
         gossip_note(g, "initial sync: %s", describe(g).text);
     }
@@ -292,11 +380,16 @@ bool joining_has_writes(const struct gossip *g) { return g->own.has_writes; }
 bool joining_is_over(struct gossip *g) {
     struct copying *c = &g->replication->copying;
     if (g->own.has_values) return true;
+    if (!g->own.begun) return false; /* the time of a load is no wait for peers */
     c->progress_us = max_i64(c->progress_us, g->own.has_writes ? progress_of_values(g) : progress_of_writes(g));
     look_for_unlinked(g);
     if (is_blocked(g)) c->blocked_us = g->now.mono_us;
     note_progress(g);
     g->own.has_writes = g->own.has_writes || has_joined(g);
+    if (g->own.has_writes && g->own.is_new) {
+        g->own.members_changed |= members_save_as_new(g);
+        g->own.is_new = false;
+    }
     g->own.has_values = g->own.has_writes && has_values(g);
     if (g->own.has_values && c->noted_us && !is_late(g))
         gossip_note(g, "the initial sync has ended after %lld s", (long long)((g->now.mono_us - g->own.since_us) / MS / 1000));
@@ -306,6 +399,11 @@ bool joining_is_over(struct gossip *g) {
     atomic_store(&g->groups.has_news, true);
     elsewhere_joined(g);
     return true;
+}
+
+void joining_tick(struct gossip *g) {
+    probe_silent(g);
+    joining_is_over(g);
 }
 
 bool gossip_has_writes(struct gossip *g) {

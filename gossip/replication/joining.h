@@ -5,7 +5,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define FIRST_COPY_TEXT_MAX 96
+#define FIRST_COPY_TEXT_MAX 320
 
 struct first_copy {
     const char *word;               /* what the node waits for: peers, writes, values; or done */

@@ -11,8 +11,8 @@
 
 #define PATIENCE_MS 5 /* plus four round trips; then the request or its answer counts as lost */
 
-enum { JOINED = 1, HOLDS_EXPIRED = 2 };        /* HOLDS_EXPIRED: from level 3 on; a time follows */
-enum { FILE_LOAD_AT = 2, FILE_LOAD_MASK = 3 }; /* further bits of the state: file_loads.h */
+enum { JOINED = 1, HOLDS_EXPIRED = 2, SEEKS = 16 }; /* HOLDS_EXPIRED: from level 3 on; a time follows */
+enum { FILE_LOAD_AT = 2, FILE_LOAD_MASK = 3 };      /* further bits of the state: file_loads.h */
 
 struct lack {
     uint32_t shard;
@@ -116,12 +116,12 @@ void points_on_resync(struct gossip *g) {
 }
 
 /* Releases up to 0.2.0 take every state but 0 for JOINED, and would rely on a node that has no data yet. */
-static unsigned file_load_bits(const struct gossip *g) {
+static unsigned further_bits(const struct gossip *g) {
     for (uint32_t i = 0; !g->own.joined && i < g->member_count; i++) {
         unsigned highest = g->members[i]->levels.highest;
         if (highest && highest < LEVEL_FILE_LOADS) return 0;
     }
-    return (unsigned)g->replication->copying.file_load << FILE_LOAD_AT;
+    return (unsigned)g->replication->copying.file_load << FILE_LOAD_AT | (joining_seeks(g) ? SEEKS : 0U);
 }
 
 void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
@@ -129,7 +129,7 @@ void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point,
     int64_t from_ms = e->ticked_from_ms ? e->ticked_from_ms : atomic_load(&e->holds_from_ms);
     bool holds = from_ms && gossip_level(g) >= LEVEL_FILE_LOADS;
     wire_u64(w, point);
-    wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U) | file_load_bits(g));
+    wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U) | further_bits(g));
     if (holds) wire_u64(w, (uint64_t)from_ms);
     if (all) wire_vclock(w, &g->replication->points.reached);
 }
@@ -141,6 +141,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier releases send no state */
     int64_t holds_from_ms = state & HOLDS_EXPIRED ? (int64_t)wire_read_u64(r) : 0;
     t->joined = state & JOINED;
+    t->seeks = state & SEEKS;
     if (!point || point >= t->point) t->file_load = state >> FILE_LOAD_AT & FILE_LOAD_MASK;
     bool all = r->at < r->end;
     if (all) wire_read_vclock(r, &others);

@@ -77,6 +77,7 @@ struct point_report {
     struct vclock others;  /* points of other processes that the member had reached */
     uint64_t others_at;    /* the member's own point when it reported `others`; 0: unknown */
     bool joined;           /* the member had finished its initial sync (joining.c) */
+    bool seeks;            /* it is new, and waits for a node that may have the data (joining.c) */
     uint8_t file_load;     /* file_loads.h */
     int64_t holds_from_ms; /* see gossip_hold_expired */
     int64_t asked_us;      /* when a later point was requested; 0: no request is open */
@@ -229,6 +230,8 @@ struct replication {
     } resync;
     struct copying { /* joining.c */
         int64_t progress_us, noted_us;
+        int64_t stepped_us, resumed_us;        /* the last step; the first one after the process stood still */
+        bool has_met_joined;                   /* a member that had the data was heard */
         int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest, a lookup or a link */
         int64_t unlinked_until_us;             /* how long to wait for a member that has the data, but no link */
         uint64_t arrived, lacks, ghosts_least; /* progress counters at the last check */
@@ -449,8 +452,10 @@ void one_way_tick(struct gossip *g);
 bool one_way_awaits_answer(const struct gossip *g); /* a connected node has sent no digest yet */
 
 /* joining.c: the initial sync. */
-void joining_begin(struct gossip *g); /* call it when gossip starts */
+void joining_begin(struct gossip *g); /* call it at the beginning of each step */
+void joining_tick(struct gossip *g);
 bool joining_is_over(struct gossip *g);
+bool joining_seeks(const struct gossip *g); /* see point_report.seeks */
 bool joining_is_overdue(const struct gossip *g); /* the configured timeout has passed */
 bool joining_has_writes(const struct gossip *g); /* all awaited writes have arrived, perhaps as ghosts */
 int64_t founding_tick(struct gossip *g);         /* calls levels_tick */

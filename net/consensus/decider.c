@@ -211,6 +211,7 @@ int64_t decider_step(struct decider *d) {
     atomic_store(&host_consensus(d->config.host)->refusal, view.leadership ? view.refusal : NULL);
     logged_events_follow(&d->events, view.lineage);
     if (!d->leadership) follow(d, &view);
+    voter_tell_applied(d->config.voter, d->leadership ? UINT64_MAX : view.commit); /* a leader applies before it commits */
     if (!d->leadership && view.leadership && !d->is_broken) try_to_lead(d, &view);
     if (!d->leadership && !view.leadership) refuse_requests(d);
     if (d->leadership) next_us = leadership_step(d->leadership, &view, &d->mail);

@@ -101,6 +101,7 @@ int64_t dialler_step(struct dialler *d, struct dialler_result *out) {
     } while (try_next(d));
     if (d->open && (!d->config.timeout_us || os_mono_us() - d->began_us < d->config.timeout_us)) return resolver_pause_us(d->began_us);
     out->what = "cannot connect";
+    out->is_refused = !d->open && d->error == ECONNREFUSED;
     out->why = strerror(d->open ? ETIMEDOUT : d->error);
     return 0;
 }

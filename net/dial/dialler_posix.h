@@ -21,6 +21,7 @@ struct dialler_result {
     const char *what, *why;    /* after a failure: "cannot connect", "Connection refused" */
     char ip[INET6_ADDRSTRLEN]; /* the address that has connected, or else the first one; "": the name has none */
     bool is_stale;             /* the addresses were those of an earlier lookup */
+    bool is_refused;           /* the host has answered that nothing listens on the port */
 };
 
 struct dialler;

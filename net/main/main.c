@@ -328,6 +328,7 @@ static int serve(struct app *a, int signals) {
         replicator_run(a->replicator, a->node, signals, node_now(a->node).mono_us + wait_us);
         load_peers_await(&peers);
         before_stop_remember(before_stop);
+        known_peers_note(a);
         write_guards_count_peers(&a->host);
         doctor_tick(&a->host);
     }
@@ -461,6 +462,7 @@ static int run_main(int argc, char **argv) {
     renames_free(a.renames);
     config_free(a.config);
     buf_fini(&a.join);
+    buf_fini(&a.known_peers);
     mem_free(a.cluster_name);
     mem_free(a.region);
     mem_free(a.group);

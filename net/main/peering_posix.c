@@ -1,16 +1,18 @@
 #include "net/main/start_posix.h"
 
 #include <stdio.h>
+#include <unistd.h>
 
 #include "core/clock_posix.h"
 #include "core/minmax.h"
 #include "core/os_posix.h"
 #include "gossip/members/joins.h"
-#include "net/dial/resolver_posix.h"
+#include "net/dial/dialler_posix.h"
 
 #define EARLY_LOOKUPS 30U /* nodes that start together appear under their name within seconds */
 #define EARLY_US SECOND_US
 #define LATER_US (5 * SECOND_US)
+#define PROBE_US (3 * SECOND_US) /* the timeout of a probe, and the pause after one that was not refused */
 #define MISSES_LOGGED 10U /* fewer misses are not logged, since they are normal at startup */
 
 /* -------------------------------------------------------------------- ports */
@@ -80,6 +82,7 @@ static bool complete_join(struct app *a, char *list, uint16_t port) {
 
 static bool read_addresses(struct app *a, bool listens, struct peer_ports *ports) {
     char *bind = option_text(a, OPTION_GOSSIP_BIND), *advertise = option_text(a, OPTION_GOSSIP_ADVERTISE);
+    known_peers_recall(a);
     char *join = option_text(a, OPTION_JOIN);
     struct peers_config config = PEERS_CONFIG_DEFAULT;
     bool good = may_advertise(a, bind, advertise) && choose_ports(a, advertise, &config) && (!listens || listen_for_peers(a, bind, config));
@@ -94,6 +97,32 @@ static bool read_addresses(struct app *a, bool listens, struct peer_ports *ports
 
 bool peering_open(struct app *a) { return read_addresses(a, true, &(struct peer_ports){0}); }
 bool peering_check(struct app *a, struct peer_ports *ports) { return read_addresses(a, false, ports); }
+
+/* ------------------------------------------------------------------- probes */
+
+static void step_probe(struct peering_probe *p) {
+    struct dialler_result result;
+    if (dialler_step(p->dialler, &result)) return;
+    if (result.fd >= 0) close(result.fd);
+    dialler_close(p->dialler);
+    p->dialler = NULL;
+    if (result.is_refused) memcpy(p->refused, p->address, sizeof p->refused);
+    p->next_us = os_mono_us() + (result.is_refused ? 0 : PROBE_US);
+}
+
+/* nng does not say why a dial has failed, so this makes a connection of its own. A group and its mesh may ask in turns. */
+bool peering_is_vacant(void *app, const char *address) {
+    struct peering_probe *p = &((struct app *)app)->probe;
+    if (p->dialler) step_probe(p);
+    if (*p->refused && strcmp(p->refused, address) == 0) {
+        *p->refused = 0;
+        return true;
+    }
+    if (p->dialler || os_mono_us() < p->next_us || !address_read(address, &p->to)) return false;
+    snprintf(p->address, sizeof p->address, "%s", address);
+    p->dialler = dialler_open(&(struct dialler_config){.host = p->to.host, .port = p->to.ports.direct, .timeout_us = PROBE_US});
+    return false;
+}
 
 /* -------------------------------------------------------------------- names */
 
@@ -168,4 +197,5 @@ bool peering_names_open(struct app *a, struct peering_names *names) {
 void peering_names_close(struct peering_names *names) {
     if (names->count) steppers_stop(&names->stepper, 1);
     bell_fini(&names->stepper.bell);
+    dialler_close(names->app->probe.dialler);
 }

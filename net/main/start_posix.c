@@ -196,6 +196,7 @@ bool start_node(struct app *a) {
     config.gossip.retire.after_ms = config_integer(a->config, OPTION_RETIRE_AFTER_MS);
     config.gossip.join_patience_ms = config_integer(a->config, OPTION_JOIN_PATIENCE_MS);
     config.gossip.join_follows_progress = !config_is_set(a->config, OPTION_JOIN_PATIENCE_MS);
+    config.gossip.is_vacant = peering_is_vacant;
     config.gossip.level = LEVEL_FIRST;
     config.gossip.founds = true;
     config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);

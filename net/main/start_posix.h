@@ -36,6 +36,14 @@ struct app {
     char address[GOSSIP_ADDRESS_MAX];
     char *cluster_name, *region, *group;
     struct buf join, error;
+    struct buf known_peers; /* the text of the file node-peers */
+    struct peering_probe {  /* peering_is_vacant */
+        char address[GOSSIP_ADDRESS_MAX];
+        struct address to;
+        struct dialler *dialler; /* NULL: the probe has ended */
+        char refused[GOSSIP_ADDRESS_MAX]; /* the last such address, until gossip has been told */
+        int64_t next_us;
+    } probe;
 };
 
 /* Returns the text of an option, which the caller must free. */
@@ -75,6 +83,7 @@ bool leaf_allows(const struct app *a, const struct config_pair *pairs, size_t co
 /* Sets a->replicator and a->address, and a->join to addresses that all have a port. False: a->error says why. */
 bool peering_open(struct app *a);
 bool peering_check(struct app *a, struct peer_ports *ports); /* sets the addresses, but does not listen */
+bool peering_is_vacant(void *app, const char *address);      /* for gossip_config; only the main thread */
 
 struct peering_names {
     struct app *app;
@@ -92,6 +101,11 @@ struct peering_names {
 /* Needs the node. Call it before the first step of gossip. False: a->error says why. */
 bool peering_names_open(struct app *a, struct peering_names *names);
 void peering_names_close(struct peering_names *names);
+
+/* known_peers_posix.c: a node without `join` and without a write-ahead log notes its peers in dir, and joins them at its next start. */
+
+void known_peers_recall(struct app *a); /* call it before `join` is read */
+void known_peers_note(struct app *a);   /* call it now and then while the node serves */
 
 /* listeners_posix.c: the ports and the Unix socket for clients, and the limits that the options set for them. */
 

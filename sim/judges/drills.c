@@ -1,6 +1,7 @@
 /* Checks what an operator is promised on a bad day. These faults would confuse the other judges, so they come last.
  *
  * - Nodes without disks that stop together keep uploading, whatever pause a retry was in. If none reports a loss, there is none.
+ * - A node that serves after a start has the writes that its reachable peers had before. A new node in a partition does not serve.
  * - A new node with an SSD is ready only when it has all values, or is full.
  * - A reverted process takes no earlier write from its peers, and none of them confirms a write that it lacks. */
 #include "sim/judges/drills.h"
@@ -95,6 +96,45 @@ static void stop_together(struct run *r) {
     r->counts.stops_beside_store++;
 }
 
+/* ------------------------------------------------------------------ a start */
+
+struct start {
+    struct node *node;
+    bool is_ready;
+};
+
+static void look_at_start(void *start) { ((struct start *)start)->is_ready = gossip_has_joined(((struct start *)start)->node->gossip); }
+
+static bool serves_within(struct run *r, uint32_t index, int64_t us) {
+    struct start s = {0};
+    for (int64_t end_us = world_now_us(r->world) + us; !s.is_ready && world_now_us(r->world) < end_us;) {
+        if ((s.node = world_node(r->world, index))) world_enter(r->world, index, look_at_start, &s);
+        if (!s.is_ready) wait_us(r, LOOK_US);
+    }
+    return s.is_ready;
+}
+
+/* A node that has its own data, or those of the object store, may serve them in a partition. */
+static void start_node_again(struct run *r, uint32_t index) {
+    const struct swarm *s = &r->swarm;
+    int64_t count = 1 + up_to(r, 30), down_us = SECOND_US + up_to(r, 3 * SECOND_US);
+    bool is_cut_off = !s->stores && up_to(r, 1);
+    if (is_cut_off || up_to(r, 1))
+        world_lose(r->world, index, down_us);
+    else
+        world_crash(r->world, index, down_us);
+    use_keys(r, (index + 1) % world_node_count(r->world), "start", count, true);
+    if (is_cut_off) {
+        world_isolate(r->world, index);
+        if (serves_within(r, index, down_us + up_to(r, 90 * SECOND_US))) return run_fail(r, index, "is new in a partition, and serves without data");
+        world_heal(r->world);
+    }
+    if (!serves_within(r, index, PATIENCE_US)) return run_fail(r, index, "has started again, and does not get ready");
+    int64_t found = use_keys(r, index, "start", count, false).found;
+    if (found < count) run_fail(r, index, "serves after a start, and lacks %lld keys that its peers had before", (long long)(count - found));
+    r->counts.starts_checked++;
+}
+
 /* ------------------------------------------------------ a replaced SSD node */
 
 struct readiness {
@@ -165,7 +205,9 @@ void drills_check(struct run *r) {
     uint32_t index = any_node(r);
     if (s->voters) return;
     if (s->nodes > 1 && world_has_ssd(r->world, index)) replace_ssd_node(r, index);
-    if (s->rooms || s->caps || s->disks) return;
+    if (s->rooms || s->caps) return;
+    if (s->nodes > 1) start_node_again(r, index);
+    if (s->disks || r->failed) return;
     if (s->stores) stop_together(r);
     if (!s->stores && s->nodes > 1 && !s->dead) revert_process(r);
 }

@@ -75,6 +75,7 @@
     X(user_changes, "changes of users")                                                                \
     X(rights_refused, "rights that were taken from users, and that all nodes refused")                 \
     X(stops_beside_store, "times that all nodes stopped beside a slow store, and lost nothing")       \
+    X(starts_checked, "nodes that had the writes of their peers when they began to serve")             \
     X(ssd_nodes_replaced, "new nodes with an SSD that had all values when they were ready")            \
     X(reverts, "processes that were reverted to a snapshot, and resynced")                             \
     X(stops_checked, "nodes that stopped in good order, and whose writes the others had")              \

@@ -157,6 +157,16 @@ void link_connect(struct sim_node *n, int link) {
     node_step(n, (struct gossip_event){.kind = GOSSIP_UP, .link = link});
 }
 
+/* A machine whose node is down refuses connections. So does that of a pod's old address. */
+bool links_find_vacant(void *node, const char *address) {
+    const struct sim_node *n = node;
+    const struct world *w = n->world;
+    unsigned target, port;
+    if (sscanf(address, "n%u:%u", &target, &port) != 2 || target > w->node_count) return false;
+    if (w->cut[n->index][target] || w->cut[target][n->index]) return false;
+    return !w->nodes[target].node || (port != 1 && port != w->nodes[target].port);
+}
+
 void link_disconnect(struct sim_node *n, int link) {
     struct link *l = &n->links[link];
     if (!l->connected) return;

@@ -95,7 +95,7 @@
     X(store_withholds, 0, 100, "percent of the listed objects that a restore is told are missing")                                  \
     X(store_locked, 0, 1, "the store refuses to delete")                                                                            \
     X(store_keep_ms, 0, 1000000, "object-store-keep: the store keeps a history of this time")                                       \
-    X(drills, 0, 1, "1: the run ends with a stop beside a slow store, a replaced SSD node or a reverted process")                   \
+    X(drills, 0, 1, "1: the run ends with a start, a stop beside a slow store, a replaced SSD node or a reverted process")          \
     X(page_names, 0, 1000, "names in a page of a list; 0: as many as S3 has")                                                       \
     X(piece_bytes, 1, 1 << 30, "an answer to a pull is sent in pieces of about this size")                                          \
     X(regions, 0, WORLD_REGIONS_MAX, "regions that the nodes are in; 0: none")                                                      \

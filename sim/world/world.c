@@ -215,7 +215,7 @@ struct node_config node_config_of(struct sim_node *n) {
         .large = (uint32_t)s->large,
         .removal_bytes = 1 << 20,
         .log_bytes_max = (uint64_t)(s->log_bytes * s->shards),
-        .gossip = {GOSSIP_CONFIG_DEFAULT, .transport = links_port(n), .wake = wake, .note = note, .arg = n},
+        .gossip = {GOSSIP_CONFIG_DEFAULT, .transport = links_port(n), .wake = wake, .note = note, .is_vacant = links_find_vacant, .arg = n},
     };
     config.gossip.address = n->address;
     config.gossip.join = name_to_join(n);

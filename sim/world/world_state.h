@@ -178,6 +178,7 @@ void node_archives(struct sim_node *n);                   /* runs a step of the 
 /* links.c: the port by which gossip sends frames, and their way to the peer. */
 struct transport_port links_port(struct sim_node *n);
 struct transport_port links_mesh_port(struct sim_node *n);
+bool links_find_vacant(void *node, const char *address); /* for gossip_config.is_vacant */
 void links_clear(struct sim_node *n); /* a starting node has no connections */
 void links_revert(struct sim_node *n, const struct link *saved); /* the links are dialled as then, and their connections break */
 void links_lose(struct world *w, uint32_t target);

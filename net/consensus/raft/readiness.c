@@ -1,4 +1,5 @@
-/* Says whether a rolling restart may go on to the next voter: it may once this one counts for the majority again.
+/* Says whether a rolling restart may go on to the next voter: it may once this one counts for the majority again, and has applied its
+ * log, so that it could lead.
  *
  * A node that is not ready gets no clients, not even for merged keys. So a node that reaches no majority is ready, since waiting would not
  * help it. A node that was ready once stays so while it only lags, as after a partition. */
@@ -11,6 +12,9 @@
 #define ROUND_SYNCS 4     /* the time of this many disk syncs is added to ROUND_MS */
 
 static const char LISTENS[] = "vote: the node has just started, and is looking for the leader of the voters";
+static const char APPLIES[] = "vote: the node is still reading its decided keys from the Raft log";
+
+static bool has_applied(const struct voter *v, uint64_t index) { return atomic_load(&v->readiness.applied) >= index; }
 
 static size_t count_up(struct voter *v, const struct membership *membership) {
     struct voter_announcement b;
@@ -35,7 +39,7 @@ static bool has_caught_up(struct voter *v, const struct voter_announcement *lead
         v->readiness.round_us = v->now_us;
     }
     if (!raft_is_ready(v) || v->raft.leader_term != leader->term) return false;
-    if (v->commit < v->readiness.index || v->disk.saved < v->readiness.index) return false;
+    if (v->commit < v->readiness.index || v->disk.saved < v->readiness.index || !has_applied(v, v->readiness.index)) return false;
     v->readiness.term = 0;
     return v->now_us - v->readiness.round_us <=
            (ROUND_MS + v->trip_ms + ROUND_SYNCS * v->sync_ms) * MS + ROUND_SYNCS * storage_slowest_us(v);
@@ -53,18 +57,19 @@ static const char *why_not_with_leader(struct voter *v, const struct voter_annou
     /* A voter that has lost its whole disk has a new node id, and looks like any spare. */
     if ((!own || !own->votes) && count_up(v, membership) < membership_voters(membership))
         return "vote: the node has no vote, and a voter is down; start that voter, or send ANNEAL VOTER REPLACE";
-    if (own && !(leader->is_committed && has_caught_up(v, leader))) return "vote: the node is still getting the Raft log from the leader";
-    return NULL;
+    if (!own || (leader->is_committed && has_caught_up(v, leader))) return NULL;
+    return has_applied(v, v->commit) ? "vote: the node is still getting the Raft log from the leader" : APPLIES;
 }
 
 static const char *why_not(struct voter *v) {
     struct voter_announcement leader;
-    if (v->leadership || v->raft_log.stage == RAFT_LOG_FOUNDING) return NULL;
+    const char *unapplied = v->readiness.was_ready || has_applied(v, v->commit) ? NULL : APPLIES;
+    if (v->leadership || v->raft_log.stage == RAFT_LOG_FOUNDING) return unapplied;
     if (voter_table_leader(v->config.voter_table, &(uint64_t){0}, &leader)) {
         v->readiness.since_us = v->now_us;
         return why_not_with_leader(v, &leader);
     }
-    return !v->readiness.was_ready && expects_leader(v, &leader.membership) ? LISTENS : NULL;
+    return !v->readiness.was_ready && expects_leader(v, &leader.membership) ? LISTENS : unapplied;
 }
 
 void readiness_tick(struct voter *v, bool has_joined) {
@@ -75,5 +80,7 @@ void readiness_tick(struct voter *v, bool has_joined) {
 }
 
 void readiness_begin(struct voter *v) { atomic_store(&v->readiness.why_not, LISTENS); }
+
+void voter_tell_applied(struct voter *v, uint64_t index) { atomic_store(&v->readiness.applied, index); }
 
 const char *voter_why_unready(struct voter *v) { return atomic_load(&v->readiness.why_not); }

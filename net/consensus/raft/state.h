@@ -139,6 +139,7 @@ struct voter {
     struct {
         const char *_Atomic why_not;
         bool was_ready;
+        _Atomic uint64_t applied; /* see voter_tell_applied */
         int64_t since_us, met_us; /* when the wait for a leader began; when the other groups were reached */
         uint64_t term, index;     /* the goal of this round of catching up; term 0: none */
         int64_t round_us;
