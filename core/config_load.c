@@ -198,9 +198,10 @@ static bool load_own(struct loading *l, size_t option, const struct config_setti
     if (o->flags & CONFIG_LINES && (s->values > 1 || (l->file && s->value.len))) return try_value(l, option, buf_bytes(&s->quoted), why);
     if (s->value.len) doubt_repeated(l, option);
     loosen(o, buf_bytes(&s->value), &loose);
-    bool has_loose = loose.len || (o->kind == CONFIG_SCHEDULE && bytes_is(buf_bytes(&s->value), "\"\"")); /* a variable cannot be empty */
-    bool good = (!many && try_value(l, option, buf_bytes(&s->value), &strict)) ||
-                (o->kind != CONFIG_STRING && has_loose && try_value(l, option, buf_bytes(&loose), &unused)) ||
+    /* A variable cannot be empty. */
+    bool means_empty = (o->kind == CONFIG_SCHEDULE || o->kind == CONFIG_KEYS) && bytes_is(buf_bytes(&s->value), "\"\"");
+    bool good = (!many && try_value(l, option, means_empty ? bytes_str("") : buf_bytes(&s->value), &strict)) ||
+                (o->kind != CONFIG_STRING && loose.len && try_value(l, option, buf_bytes(&loose), &unused)) ||
                 try_clamped(l, option, buf_bytes(&loose));
     if (!good && many)
         buf_printf(why, "'%s' has more than one value; use quotes", o->name);

@@ -127,6 +127,8 @@ struct gossip_config {
     bool (*stream_closed)(void *self, struct replica_id id, bool close, bool for_good);
     /* The cluster has no place for this node, or the node does not fit (gossip_unfit); or that has ended. */
     void (*refused)(void *self, bool refused);
+    /* Tells again and again whether any member is present, and gossip_trip_us. May be NULL. */
+    void (*trip)(void *self, bool has_members, int64_t slowest_us);
     /* No node has the values of an evicted key: see shard_end_lost. */
     void (*lost)(void *self, uint32_t shard, uint64_t key_hash, uint64_t sum);
     /* No node that answers has them, but an absent member may. May be NULL. */

@@ -190,7 +190,10 @@ struct config *options_new(void) {
     return config;
 }
 
-void options_default_as_leaf(struct config *config) { config_set_default(config, OPTION_APPENDONLY, "no"); }
+void options_default_as_leaf(struct config *config) {
+    config_set_default(config, OPTION_APPENDONLY, "no");
+    config_set_default(config, OPTION_ASK_PEERS, "");
+}
 
 /* KeyDB has the ACLs of Redis 6, which give a new user all channels. Redis 6 itself has no option that Redis 7 refuses. */
 static bool has_options_of_keydb(const struct config *config) {

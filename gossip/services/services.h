@@ -179,6 +179,7 @@ struct services {
     } asks;
     struct { /* trips.c */
         _Atomic int64_t slowest_us;
+        uint32_t member_count; /* at the last look */
         int64_t next_us;
     } trips;
     struct express express;

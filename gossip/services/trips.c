@@ -11,7 +11,8 @@
 
 void trips_tick(struct gossip *g) {
     int64_t slowest_us = 0;
-    if (g->now.mono_us < g->services->trips.next_us) return;
+    if (g->now.mono_us < g->services->trips.next_us && g->member_count == g->services->trips.member_count) return;
+    g->services->trips.member_count = g->member_count;
     g->services->trips.next_us = g->now.mono_us + LOOK_MS * MS;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
@@ -19,6 +20,7 @@ void trips_tick(struct gossip *g) {
         if (member_is_reached(g, m) && trip_us > slowest_us) slowest_us = trip_us;
     }
     atomic_store_explicit(&g->services->trips.slowest_us, slowest_us, memory_order_relaxed);
+    if (g->config.trip) g->config.trip(g->config.applied.self, g->member_count, slowest_us);
 }
 
 bool gossip_has_region(const struct gossip *g) { return g->config.region[0]; }

@@ -117,6 +117,7 @@ void host_fini(struct host *h) {
 
 void host_set_asks(struct host *h) {
     atomic_store(&h->node->asks, config_integer(h->config, OPTION_ASK_PEERS) > 0);
+    atomic_store(&h->node->asks_by_default, !config_is_set(h->config, OPTION_ASK_PEERS));
     atomic_store(&h->node->saves, config_integer(h->config, OPTION_SAVE) != 0 || h->node->tier);
     h->node->cache_keys.option = OPTION_CACHE_KEYS;
     h->node->cache_keys.config = config_integer(h->config, OPTION_CACHE_KEYS) && !h->upstream ? h->config : NULL;

@@ -265,6 +265,15 @@ void node_heard_members(void *self, struct bytes table) {
     gossip_add_members(((struct node *)self)->gossip, table);
 }
 
+#define FAR_TRIP_US 10000
+
+/* Each command reads the field, so it is written only when it changes. */
+static void on_trip(void *self, bool has_members, int64_t slowest_us) {
+    struct node *node = self;
+    uint8_t distance = !has_members ? PEER_NONE : slowest_us < FAR_TRIP_US ? PEER_NEAR : PEER_FAR;
+    if (atomic_load_explicit(&node->farthest_peer, memory_order_relaxed) != distance) atomic_store(&node->farthest_peer, distance);
+}
+
 static struct gossip *start_gossip(struct node *node, const struct node_config *config, struct replica_id self,
                                    uint32_t index) {
     struct gossip_config gossip = config->gossip;
@@ -286,6 +295,7 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.remove_void = remove_void_for_peer;
     gossip.stream_closed = is_closed;
     gossip.refused = on_refused;
+    gossip.trip = on_trip;
     gossip.posted = on_posted;
     gossip.subscribers = subscribers_of;
     gossip.subscribed_us = subscribed_us;

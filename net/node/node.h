@@ -49,6 +49,9 @@ struct archive;
 struct conflicts;
 struct keeper;
 struct tier;
+/* PEER_FAR: a browser can be faster than a write on its way there. */
+enum peer_distance { PEER_NONE, PEER_NEAR, PEER_FAR };
+
 struct node {
     struct clock_port clock;
     const char *cluster_name;
@@ -93,6 +96,8 @@ struct node {
         _Atomic uint64_t changes;
     } code;
     atomic_bool asks;    /* some reads that find nothing ask other nodes (ask-peers) */
+    atomic_bool asks_by_default;   /* by that option's default rule */
+    _Atomic uint8_t farthest_peer; /* an enum peer_distance */
     atomic_bool backs_up; /* a backup runs (gossip/services/touched.h) */
     _Atomic uint32_t resyncs; /* how often it has dropped its data */
     atomic_bool saves;   /* it writes a checkpoint when it stops (save) */

@@ -11,6 +11,8 @@
  * scripts, for the keys that they declare. When the time is over, they run without the key.
  *
  * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. */
+#include "net/commands/engine/ask.h"
+
 #include "gossip/trips.h"
 #include "net/clients/lookahead.h"
 #include "net/commands/engine/final.h"
@@ -21,7 +23,6 @@
 #define LOOK_US 5000 /* and an eighth of the time so far: a key that arrives wakes no client */
 #define SHOWN_MS 10000 /* a request that has read a session saves it within this time */
 #define NEW_MS 2000    /* plus a round trip: enough for a login of many commands, and a lost packet */
-#define FAR_TRIP_MS 10 /* with less, writes are faster than a browser */
 
 /* OBJECT and SORT_RO ask about more than the value, and SINTER combines keys. */
 static bool is_plain_read(const struct call *call, const struct description *d) {
@@ -31,8 +32,8 @@ static bool is_plain_read(const struct call *call, const struct description *d) 
 }
 
 bool ask_is_new(const struct call *call, uint64_t key_hash) {
-    int64_t trip_ms = call->node->gossip ? gossip_trip_us(call->node->gossip) / 1000 : 0;
-    return trip_ms >= FAR_TRIP_MS && recent_has(&call->node->new_keys, key_hash, call->now_ms, NEW_MS + trip_ms);
+    if (atomic_load_explicit(&call->node->farthest_peer, memory_order_relaxed) != PEER_FAR) return false;
+    return recent_has(&call->node->new_keys, key_hash, call->now_ms, NEW_MS + gossip_trip_us(call->node->gossip) / 1000);
 }
 
 static bool is_missed(const struct call *call, const struct place *place) {
@@ -50,6 +51,25 @@ static bool asks_for(const struct call *call, const struct description *d, const
     if (is_blind && call_final_ms(call, call->argv[use->at])) return false;
     if (command_at(command_right(c))->asks && !(use->flags & USE_OW)) return true;
     return recent_has(&call->node->shown_keys, hash, call->now_ms, SHOWN_MS);
+}
+
+/* The default rule, many times faster than its pattern. One of the last two letters of "sess" has an even index. */
+static bool has_sess(struct bytes name) {
+    for (size_t i = 2; i < name.len; i += 2) {
+        if ((name.data[i] | ' ') != 's') continue;
+        if (i + 1 < name.len && bytes_is(bytes_of(name.data + i - 2, 4), "sess")) return true;
+        if (i > 2 && bytes_is(bytes_of(name.data + i - 3, 4), "sess")) return true;
+    }
+    return false;
+}
+
+static bool may_cover(const struct call *call, size_t at) {
+    return !atomic_load_explicit(&call->node->asks_by_default, memory_order_relaxed) || has_sess(call->argv[at]);
+}
+
+bool ask_may_cover(const struct call *call) {
+    size_t only = command_specs(call->command)->only;
+    return !only || only >= call->argc || may_cover(call, only);
 }
 
 static int64_t rule_of(const struct call *call, const struct key_use *use) {
@@ -134,6 +154,7 @@ static bool is_coming(const struct call *call, struct missed_key *key, const str
 
 struct question *ask_start_early(const struct call *call, const struct key_use *use, uint32_t shard, struct key_ref ref) {
     struct place place = {.shard = call->node->shards[shard], .ref = ref};
+    if (!ask_is_on(call->node) || !may_cover(call, use->at)) return NULL;
     int64_t rule_ms = asks_for(call, call_description(call), use, ref.hash) ? rule_of(call, use) : 0;
     if (!rule_ms || !is_missed(call, &place)) return NULL;
     return gossip_ask(call->node->gossip, shard, ref.hash, patience_of_ask_us(call->session->host, rule_ms));
@@ -190,6 +211,7 @@ static void look_at_missed(const struct call *call, struct look *l, struct misse
 
 static void look_at_key(const struct call *call, const struct description *d, const struct key_use *use, struct look *l) {
     struct place place = {0};
+    if (!may_cover(call, use->at)) return;
     uint32_t index = use_shard(call, use, &place.ref);
     if (sorted_has(&l->replaced, place.ref.hash)) return;
     struct missed_key *key = l->asking ? find(l->asking, place.ref.hash) : NULL;
@@ -230,6 +252,27 @@ static bool may_ask(const struct call *call) {
 
 enum verdict ask_gather(struct call *waiter, const struct call *calls, size_t count) {
     return may_ask(waiter) && !waiter->session->wait.begun ? await(waiter, calls, count, true) : GATE_RUN;
+}
+
+/* ------------------------------------------------------------- after a miss */
+
+static struct asking missed_mark; /* as call->shown, it shows nothing, and makes the gate look after the handler */
+static _Thread_local size_t reply_at;
+
+bool ask_takes_miss(const struct call *call) {
+    if (call->command->asks_when != ASKS_AFTER_MISS || !ask_is_on(call->node) || !ask_trusts_hit(call)) return false;
+    if (call->shown || !may_ask(call) || !ask_may_cover(call)) return false;
+    ((struct call *)call)->shown = &missed_mark;
+    reply_at = call->out->len;
+    return true;
+}
+
+bool ask_takes_reply_back(struct call *call) {
+    if (call->shown != &missed_mark) return false;
+    call->shown = NULL;
+    call->has_missed = true;
+    call->out->len = reply_at;
+    return true;
 }
 
 /* ------------------------------------------------------------------ showing */

@@ -54,6 +54,7 @@ struct call {
     bool reads_only, is_full; /* its script or transaction writes nothing; its script may not begin to add data */
     uint8_t ending;         /* an enum ending of final.h, which its handler may set */
     enum { LATE_HERE, LATE_COMING, LATE_FAILED } late : 8; /* see call_has_late */
+    bool has_missed;        /* its handler has run once, and the key was not here (ask.h) */
     bool has_opened;        /* partial keys (partial.c) */
     bool has_stored_names;  /* its keys are stored names already (lattice/values/database.h) */
     uint8_t database;       /* the stored database of its keys */
@@ -198,6 +199,7 @@ struct command {
     enum on_leaf on_leaf;
     bool watches; /* WATCH */
     bool asks;    /* ask-peers covers it, although it is no plain read */
+    enum { ASKS_FIRST, ASKS_AFTER_MISS, ASKS_BY_OPTION } asks_when : 8; /* spares GET and SET the look at their key (ask.h) */
     bool is_idle_in_multi; /* UNWATCH: so another node may run it, too */
     /* Adds the code that another node needs to run the call (routing/forwarding/protocol.h). Nothing is locked. */
     void (*brings)(struct call *call, struct attached *to);

@@ -13,6 +13,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
+#include "net/commands/engine/ask.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/fitting.h"
 #include "net/commands/engine/holding.h"
@@ -247,7 +248,6 @@ static INLINED bool needs_fence(const struct call *call) { return call->session 
 static INLINED bool has_busy(const struct call *call) { return node_has_busy_keys(call->node, call->now_ms); }
 static bool evicts(const struct call *call) { return atomic_load_explicit(&call->node->memory.evicts, memory_order_relaxed); }
 static INLINED bool may_be_partial(const struct call *call) { return unlikely(evicts(call)) && call->command->partial.rule; }
-static bool asks(const struct call *call) { return atomic_load_explicit(&call->node->asks, memory_order_relaxed); }
 static bool has_revoked(const struct call *call) { return node_has_revoked(call->node); }
 static INLINED bool has_purges(const struct call *call) {
     const struct purges *p = &call->node->purges;
@@ -279,7 +279,7 @@ static enum verdict purged_prepare(struct call *call, const struct description *
     X(touching_matters, touching_prepare, true)                                                                                            \
     X(has_busy, busy_prepare, false)                                                                                                       \
     X(evicts, evicted_prepare, true)                                                                                                       \
-    X(asks, ask_prepare, true)                                                                                                             \
+    X(ask_applies, ask_prepare, true)                                                                                                      \
     X(monotonic_applies, monotonic_prepare, false)                                                                                         \
     X(has_revoked, revoked_prepare, true)                                                                                                  \
     X(has_purges, purged_prepare, true)                                                                                                    \
@@ -301,7 +301,7 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
     if (verdict != GATE_RUN) return verdict;
     if (touching_matters(waiter) && touching_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (has_busy(waiter) && busy_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
-    if (asks(waiter) && ask_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
+    if (ask_is_on(waiter->node) && ask_gather(waiter, calls, count) != GATE_RUN) return GATE_WAIT;
     if (evicts(waiter)) verdict = evicted_gather(waiter, calls, count);
     return verdict == GATE_RUN && monotonic_applies(waiter) ? monotonic_gather(waiter, calls, count) : verdict;
 }
@@ -361,9 +361,9 @@ static bool needs_no_step(const struct call *call, uint32_t index) {
     bool exists, any_size = call->command->shares == SHARES_ANY;
     if (!shard_read_changes_nothing(call->node->shards[index], call->first_ref, any_size, call->now_ms, &exists)) return false;
     if (call->session->wait.reason || call->session->lookahead) return false; /* a peer's answer may be newer */
-    bool asks = atomic_load_explicit(&call->node->asks, memory_order_relaxed);
+    bool asks = ask_is_on(call->node);
     if (exists) return !(asks && ask_is_new(call, call->first_ref.hash)) && has_idle_time(call, index);
-    return !asks && !events_want(call->session->host, EVENT_MISS);
+    return !(asks && ask_may_cover(call)) && !events_want(call->session->host, EVENT_MISS);
 }
 
 /* Runs the handler of a client's call, if no step of the gate has anything to do for it. False: nothing was done, so lock the shard. */
@@ -394,6 +394,10 @@ static OUTLINED bool prepare_all(struct call *call) {
 }
 
 static OUTLINED void finish_all(struct call *call) {
+    if (ask_takes_reply_back(call)) {
+        if (!prepare_all(call)) return;
+        call->command->handler(call);
+    }
 #define X(is_active, finish)                                                                                                               \
     if (is_active(call)) finish(call, call_description(call));
     FINISHES(X)

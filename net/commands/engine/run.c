@@ -5,6 +5,7 @@
 #include "core/hot.h"
 #include "core/order.h"
 #include "net/clients/session.h"
+#include "net/commands/engine/ask.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/invalidating.h"
 #include "net/commands/engine/on_leaf.h"
@@ -258,7 +259,7 @@ void command_lookups(struct host *h, uint64_t *hits, uint64_t *misses) {
 /* For keyspace_hits, keyspace_misses, keymiss and cache-keys. For commands without COMMAND_LOOKS this is only called for keys that do not exist. */
 static __attribute__((noinline)) void note_lookup(const struct call *call, struct bytes key, bool found) {
     unsigned flags = call->command->flags;
-    if (!call->session) return;
+    if (!call->session || (!found && ask_takes_miss(call))) return;
     if (!found && (!(flags & COMMAND_ADDS) || flags & COMMAND_LOOKS)) invalidating_missed(call, key);
     if (flags & COMMAND_LOOKS) {
         if (reads(call, key)) call_looked(call, key, found);
