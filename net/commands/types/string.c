@@ -418,10 +418,12 @@ static void cmd_incrbyfloat(struct call *call) {
 }
 
 static const struct command rows[] = {
-    {"get", cmd_get, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key", "1.0.0", "O(1)", "Get the string at a key", .shares = SHARES_ANY},
+    {"get", cmd_get, 2, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key", "1.0.0", "O(1)", "Get the string at a key", .shares = SHARES_ANY,
+     .asks_when = ASKS_AFTER_MISS},
     {"set", cmd_set, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update variable_flags blind 1"), "",
      "key value [NX | XX | " COMPARE_SYNTAX "] [GET] [" STRING_EXPIRY_SYNTAX " | KEEPTTL] [LEASE lease] [TAG tag [tag ...]]",
-     "1.0.0", "O(1)", "Set a string, with conditions and an expiry", .describe = describe_set, .expiry = {"pxat", .from = 3}},
+     "1.0.0", "O(1)", "Set a string, with conditions and an expiry", .describe = describe_set, .expiry = {"pxat", .from = 3},
+     .asks_when = ASKS_BY_OPTION},
     {"setnx", cmd_setnx, 3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("OW insert exists 1"), "fast", "key value", "1.0.0", "O(1)",
      "Set a string unless the key exists", .outdated = {"2.6.12", "SET key value NX"}},
     {"setex", cmd_setex, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1"), "", "key seconds value", "2.0.0",
