@@ -9,7 +9,7 @@ bool relocate_table(struct relocator *r, struct table *t, size_t *at, item_reloc
     }
     for (void *item; (item = table_next(t, at));) {
         void *fresh = each(r, item, arg);
-        if (fresh != item) table_replace(t, (uint64_t)table_slot_tag(t->slots[*at - 1]) << (64 - TABLE_TAG_BITS), item, fresh);
+        if (fresh != item) table_replace_at(t, *at - 1, fresh);
         if (r->left <= 0) return false;
     }
     return true;

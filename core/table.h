@@ -18,6 +18,14 @@
  * If items are inserted in the order of their hashes, they pile up at the front while the table is small. Searches then halve the
  * distance instead of walking it. To remove many items, begin with the last one.
  *
+ * A client that knows the hash function can choose names whose hashes are close or equal. A secret cannot scatter them, since nodes, files
+ * and cursors rely on the order. So a table that has moved too many items, or has too many with one tag, becomes **crowded**:
+ *
+ * - Its homes follow its items. Each stretch of TABLE_STRETCH homes gets an equal share of them, and a list has each stretch's first tag.
+ * - Each slot has a **mark**, the next 16 bits of the hash, which orders equal tags. Items from before have the mark 0.
+ *
+ * It is an ordinary table again when it is rebuilt and its items are spread evenly.
+ *
  * The caller's `match` decides between items with equal tags. Starts as {0}. The table does not own the items. Not thread-safe. */
 #ifndef ANNEAL_CORE_TABLE_H
 #define ANNEAL_CORE_TABLE_H
@@ -32,6 +40,7 @@
 
 #define TABLE_TAG_BITS 20
 #define TABLE_TAGS (UINT32_C(1) << TABLE_TAG_BITS)
+#define TABLE_STRETCH 32u
 
 struct table {
     uint64_t *slots; /* 0 is empty */
@@ -40,13 +49,18 @@ struct table {
     uint64_t count;
     uint16_t *notes; /* one for each slot, which moves with its item; NULL: there are none */
     uint16_t fresh;  /* the note of new items */
+    bool is_crowded; /* the first tags of the stretches, and then the marks, follow the slots */
+    uint32_t strain; /* items that long shifts have moved since the last rebuild */
 };
 
 static inline uint32_t table_tag(uint64_t hash) { return (uint32_t)(hash >> (64 - TABLE_TAG_BITS)); }
 static inline uint32_t table_slot_tag(uint64_t slot) { return (uint32_t)(slot & (TABLE_TAGS - 1)); }
 static inline void *table_slot_item(uint64_t slot) { return (void *)(uintptr_t)(slot >> TABLE_TAG_BITS << 3); }
+/* The home in an ordinary table. It also does for prefetching. */
+static inline size_t table_even_home(const struct table *t, uint32_t tag) { return (size_t)((uint64_t)tag * t->cap >> TABLE_TAG_BITS); }
+size_t table_crowded_home(const struct table *t, uint32_t tag);
 static inline size_t table_home(const struct table *t, uint32_t tag) {
-    return (size_t)((uint64_t)tag * t->cap >> TABLE_TAG_BITS);
+    return t->is_crowded ? table_crowded_home(t, tag) : table_even_home(t, tag);
 }
 static inline size_t table_end(const struct table *t) { return (size_t)t->cap + t->spare; }
 
@@ -63,17 +77,20 @@ static inline size_t table_first(const struct table *t, size_t at, uint32_t tag)
     return at;
 }
 
-/* Returns the item with this hash for which `match` is true, or NULL. */
+void *table_find_crowded(const struct table *t, uint64_t hash, bool (*match)(void *item, const void *arg), const void *arg);
+/* Returns the item with this hash for which `match` is true, or NULL. A hash that has only a tag finds any item with that tag. */
 static inline void *table_find(const struct table *t, uint64_t hash, bool (*match)(void *item, const void *arg),
                                const void *arg) {
     if (!t->count) return NULL;
     uint32_t tag = table_tag(hash);
-    for (size_t at = table_first(t, table_home(t, tag), tag), end = table_end(t); at < end; at++) {
+    /* A crowded table is searched wrongly at first, so that a hit in the others needs no test. */
+    for (size_t at = table_first(t, table_even_home(t, tag), tag), end = table_end(t); at < end; at++) {
         uint64_t slot = t->slots[at];
-        if (!slot || table_slot_tag(slot) > tag) return NULL;
+        if (!slot || table_slot_tag(slot) != tag) break;
         if (match(table_slot_item(slot), arg)) return table_slot_item(slot);
+        if (t->is_crowded) break;
     }
-    return NULL;
+    return t->is_crowded ? table_find_crowded(t, hash, match, arg) : NULL;
 }
 
 /* Prefetching. A lookup misses the processor's cache twice: at the slot, and at the item. Before many lookups, call table_expect for all
@@ -88,20 +105,20 @@ static inline void table_fetch_item(uint64_t slot) {
     table_fetch((const void *)(item + 64));
 }
 static inline void table_expect(const struct table *t, uint64_t hash) {
-    if (t->count) table_fetch(&t->slots[table_home(t, table_tag(hash))]);
+    if (t->count) table_fetch(&t->slots[table_even_home(t, table_tag(hash))]);
 }
 static inline void table_expect_item(const struct table *t, uint64_t hash) {
     if (!t->count) return;
     uint32_t tag = table_tag(hash);
-    size_t at = table_first(t, table_home(t, tag), tag);
+    size_t at = table_first(t, table_even_home(t, tag), tag);
     if (at < table_end(t) && table_slot_tag(t->slots[at]) == tag) table_fetch_item(t->slots[at]);
 }
 
 /* table_expect_item for a table with more items than tags. */
 static inline void table_expect_items(const struct table *t, uint64_t hash) {
     uint32_t tag = table_tag(hash);
-    if (!t->count) return;
-    for (size_t at = table_first(t, table_home(t, tag), tag); at < table_end(t) && t->slots[at] && table_slot_tag(t->slots[at]) == tag; at++)
+    if (!t->count || t->is_crowded) return;
+    for (size_t at = table_first(t, table_even_home(t, tag), tag); at < table_end(t) && t->slots[at] && table_slot_tag(t->slots[at]) == tag; at++)
         table_fetch(table_slot_item(t->slots[at]));
 }
 
@@ -116,6 +133,7 @@ void table_reserve(struct table *t, size_t count, struct mem_account *account);
 void table_insert(struct table *t, uint64_t hash, void *item, struct mem_account *account);
 /* Points the slot of `old` to `fresh`, because the item moved in memory. */
 void table_replace(struct table *t, uint64_t hash, const void *old, void *fresh);
+void table_replace_at(struct table *t, size_t at, void *fresh);
 /* The item must be there. */
 void table_remove(struct table *t, uint64_t hash, const void *item, struct mem_account *account);
 /* Returns one of the items, all with the same probability, or NULL if there are none. */

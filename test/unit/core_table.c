@@ -192,6 +192,40 @@ static void removal_in_the_order_of_hashes_leaves_room(void **state) {
     test_free(items);
 }
 
+static uint64_t comparisons;
+static bool counted_same(void *item, const void *other) { return comparisons++, item == other; }
+
+/* Visitors can choose names whose hashes begin with the same 4 or 10 bits, or have one tag. */
+static void chosen_hashes_neither_pile_up_nor_need_many_comparisons(void **state) {
+    (void)state;
+    enum { MANY = 50000 };
+    static const unsigned equal_bits[] = {4, 10, TABLE_TAG_BITS};
+    struct item *items = test_calloc(MANY, sizeof *items);
+    struct rng rng;
+    rng_seed(&rng, 5);
+    for (size_t k = 0; k < sizeof equal_bits / sizeof *equal_bits; k++) {
+        struct table t = {0};
+        struct mem_account account = {0};
+        for (int i = 0; i < MANY; i++) {
+            items[i] = (struct item){.hash = i % 10 ? UINT64_C(1) << 62 | rng_next(&rng) >> equal_bits[k] : rng_next(&rng)};
+            toggle(&t, &items[i], &account);
+        }
+        assert_true(equal_bits[k] == TABLE_TAG_BITS || farthest(&t) < 2000);
+        assert_true(account.bytes < UINT64_C(24) * MANY);
+        comparisons = 0;
+        for (int i = 0; i < MANY; i++) assert_ptr_equal(table_find(&t, items[i].hash, counted_same, &items[i]), &items[i]);
+        assert_true(comparisons < UINT64_C(64) * MANY);
+        for (int i = 0; i < MANY; i++)
+            if (i % 10) toggle(&t, &items[i], &account);
+        for (int i = 0; i < MANY; i++) assert_ptr_equal(table_find(&t, items[i].hash, same, &items[i]), i % 10 ? NULL : &items[i]);
+        table_reserve(&t, (size_t)2 * MANY, &account);
+        assert_false(t.is_crowded);
+        table_fini(&t, &account);
+        assert_int_equal(account.bytes, 0);
+    }
+    test_free(items);
+}
+
 static void notes_stay_with_their_items_while_the_table_grows_and_shrinks(void **state) {
     (void)state;
     static struct item items[ITEMS];
@@ -240,6 +274,7 @@ int main(void) {
         cmocka_unit_test(items_in_the_order_of_their_hashes_take_no_longer),
         cmocka_unit_test(removal_in_the_order_of_hashes_leaves_room),
         cmocka_unit_test(equal_tags_at_the_end_take_little_memory),
+        cmocka_unit_test(chosen_hashes_neither_pile_up_nor_need_many_comparisons),
         cmocka_unit_test(a_scan_misses_nothing_that_stays),
         cmocka_unit_test(a_shard_of_items_takes_little_more_than_its_slots),
         cmocka_unit_test(notes_stay_with_their_items_while_the_table_grows_and_shrinks),
