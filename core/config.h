@@ -133,6 +133,9 @@ bool config_find(const struct config *config, struct bytes name, size_t *out);
 enum status config_load_text(struct config *config, const char *source, struct bytes text, struct buf *error) MUST_CHECK;
 /* Reads "--name value ...", and explains the first error. argv begins with the first option, not with the name of the program. */
 enum status config_load_args(struct config *config, int argc, char *const *argv, struct buf *error) MUST_CHECK;
+/* Overwrites the secrets in a program's arguments, which all users of the machine can read: the values of secret and foreign options, and
+ * the credentials in URLs. argv then points to intact copies. Call it once, before other threads start. */
+void config_hide_secrets(const struct config *config, int argc, char **argv);
 /* Reads variables such as PREFIX_SOME_NAME=value, up to a NULL. Empty ones are passed over, and unknown ones are doubts. */
 enum status config_load_environment(struct config *config, const char *prefix, char *const *variables, struct buf *error) MUST_CHECK;
 /* Reads the file of a secret again, if it came from one. After CONFIG_REREAD_FAILED the old value stays, and *error says why. */

@@ -482,3 +482,41 @@ enum status config_load_args(struct config *config, int argc, char *const *argv,
     }
     return l.errors ? STATUS_ERR_INVALID : STATUS_OK;
 }
+
+/* A foreign option may be a password, as masterauth is. */
+static bool names_secret(const struct config *c, const char *name, size_t len) {
+    struct config_setting s = {0};
+    buf_put(&s.name, name, len);
+    struct config_subject subject = config_subject_of(c, &s);
+    config_setting_fini(&s);
+    if (subject.is != CONFIG_OWN) return subject.is == CONFIG_FOREIGN;
+    return config_is_secret(&c->table[subject.option]) || c->table[subject.option].flags & CONFIG_LINES;
+}
+
+static void hide_credentials(char *text) {
+    char *scheme = strstr(text, "://"), *at = scheme ? strrchr(scheme, '@') : NULL;
+    if (at) memset(scheme + 3, '*', (size_t)(at - scheme - 3));
+}
+
+/* Finds options and their values as read_args does. */
+void config_hide_secrets(const struct config *config, int argc, char **argv) {
+    static struct buf copies; /* they last as long as the process */
+    size_t bytes = 0;
+    bool is_secret = false, needs_value = false;
+    for (int i = 1; i < argc; i++) bytes += strlen(argv[i]) + 1;
+    buf_reserve(&copies, bytes);
+    for (int i = 1; i < argc; i++) {
+        char *shown = argv[i], *value = shown;
+        argv[i] = (char *)copies.data + copies.len;
+        buf_put(&copies, shown, strlen(shown) + 1);
+        bool is_name = !needs_value && strncmp(shown, "--", 2) == 0;
+        if (is_name) {
+            value += strcspn(shown, "= ");
+            is_secret = names_secret(config, shown + 2, (size_t)(value - shown - 2));
+        }
+        needs_value = is_name && is_secret && !*value;
+        if (is_name && *value) value++;
+        if (is_secret) memset(value, '*', strlen(value));
+        hide_credentials(value);
+    }
+}

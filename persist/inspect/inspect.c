@@ -191,6 +191,7 @@ static int run_main(int argc, char **argv) {
     struct arguments args = {.options = mem_zero((size_t)argc + 1, sizeof *args.options)};
     struct inspect i = {0};
     int code;
+    config_hide_secrets(config, argc, argv);
     log_to(log_to_stderr, LOG_WARNING);
     if (sodium_init() < 0 || !split(argc, argv, &args, &i.error))
         code = complain(&i.error);
