@@ -96,6 +96,12 @@ void keyring_well_known(struct keyring *ring, const char *purpose) {
     add_key(ring, purpose, nothing);
 }
 
+bool keyring_has_well_known(const struct keyring *ring, const char *purpose) {
+    struct keyring known;
+    keyring_well_known(&known, purpose);
+    return has_key(ring, known.key[0]);
+}
+
 void keyring_cluster(struct keyring *ring, struct bytes name, uint32_t shards) {
     char purpose[48];
     uint8_t hash[16];

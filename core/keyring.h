@@ -36,6 +36,7 @@ struct fingerprints {
 struct fingerprints keyring_fingerprints(const struct keyring *ring);
 /* Fills the ring with a key that is no secret, for clusters without a key file. It encrypts nothing from an attacker. */
 void keyring_well_known(struct keyring *ring, const char *purpose);
+bool keyring_has_well_known(const struct keyring *ring, const char *purpose); /* a line of zeros gives that key */
 /* Sets the tag. */
 void keyring_cluster(struct keyring *ring, struct bytes name, uint32_t shards);
 

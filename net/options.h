@@ -136,7 +136,7 @@
     X("cluster-name", CLUSTER_NAME, CONFIG_STRING, 0, CLUSTER_NAME_DEFAULT, 0, 0, "", "name of the cluster, the same on all its nodes; nodes of other clusters are refused") \
     X("cluster-key-file", CLUSTER_KEY_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "file with the keys that encrypt traffic between nodes, the same on all nodes: one key per line, of 64 hex digits; the first encrypts, all "   \
-      "of them decrypt; needed unless all nodes are on this machine")                                                                                \
+      "of them decrypt; needed unless all nodes are on this machine, and clients need no login")                                                     \
     X("gossip-port", GOSSIP_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                              \
       "TCP port on which other nodes connect; 0: port + 10000, or tls-port + 10000 if port is 0")                                                    \
     X("gossip-broadcast-port", GOSSIP_BROADCAST_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                          \

@@ -276,6 +276,7 @@ struct account *accounts_install(struct host *h, struct bytes name, struct user 
     if (!user && is_default) user = user_new(false);
     if (old && !is_default && (!user || ends_all)) users_delete(users, old);
     if (user) account = users_set(users, name, user);
+    if (is_default) peer_guard_follow(h);
     if (had_one) review_connections(h, &(struct review){old, ends_all ? NULL : user, by});
     account_drop(old);
     return account;
@@ -309,12 +310,13 @@ static void end(struct host *h, struct shared_users *shared, struct session *by)
     pthread_mutex_unlock(&h->accounts->changing);
 }
 
-static bool apply(struct host *h, struct shared_users *shared, struct bytes name, const struct user_rules *rules, struct session *by,
-                  struct buf *error) {
+static bool apply(struct host *h, struct shared_users *shared, struct bytes name, const struct user_rules *rules, bool is_command,
+                  struct session *by, struct buf *error) {
     struct account *account = users_find(&h->accounts->users, name);
     struct user *user = account ? user_copy(account->user) : user_new(rules->all_channels);
     unsigned parts = account ? 0 : USER_ALL_PARTS;
-    bool good = user_apply(user, rules, &parts, error);
+    bool is_checked = is_command && account == h->accounts->users.fallback;
+    bool good = user_apply(user, rules, &parts, error) && (!is_checked || peer_guard_allows(h, user, error));
     if (good)
         change(h, shared, name, user, parts, by);
     else
@@ -327,7 +329,7 @@ bool accounts_set(struct host *h, struct bytes name, const struct user_rules *ru
     if (!accounts_is_name(name))
         return BUF_FAIL(error, "%s", name.len ? "Usernames can't contain spaces or null characters" : "Usernames can't be empty");
     struct shared_users *shared = begin(h, true, by);
-    bool good = apply(h, shared, name, rules, by, error);
+    bool good = apply(h, shared, name, rules, true, by, error);
     if (good) atomic_store(&h->accounts->were_changed, true);
     end(h, shared, by);
     return good;
@@ -369,11 +371,17 @@ void accounts_follow_password(struct host *h, struct session *by) {
     const struct bytes words[] = {bytes_str("resetpass"), rule.len > 1 ? buf_bytes(&rule) : bytes_str("nopass")};
     struct user_rules rules = accounts_rules(h, words, 2);
     struct shared_users *shared = begin(h, atomic_load(&h->accounts->users.fallback->is_shared), by);
-    if (!apply(h, shared, bytes_str(USER_DEFAULT), &rules, by, &error)) assert(false);
+    if (!apply(h, shared, bytes_str(USER_DEFAULT), &rules, false, by, &error)) assert(false);
     if (by) atomic_store(&h->accounts->were_changed, true);
     end(h, shared, by);
     explicit_bzero(rule.data, rule.len);
     buf_fini(&rule);
+}
+
+void accounts_follow_certificates(struct host *h) {
+    pthread_mutex_lock(&h->accounts->changing);
+    peer_guard_follow(h);
+    pthread_mutex_unlock(&h->accounts->changing);
 }
 
 void accounts_follow_cluster(struct host *h, bool now) {

@@ -33,6 +33,7 @@ bool accounts_delete(struct host *h, struct bytes name, struct session *by);
 void accounts_replace(struct host *h, struct users *fresh, bool everywhere, struct session *by);
 /* Makes requirepass the only password of the default user. Call it when that option changes. */
 void accounts_follow_password(struct host *h, struct session *by);
+void accounts_follow_certificates(struct host *h); /* call it when tls-auth-clients may have changed */
 /* Applies the changes of other nodes. Call it about every 100 ms, and with `now` before a node that has started serves data. */
 void accounts_follow_cluster(struct host *h, bool now);
 

@@ -18,6 +18,7 @@
 #include "net/clients/key_uses.h"
 #include "net/clients/load_progress.h"
 #include "net/clients/quota.h"
+#include "net/clients/peer_guard.h"
 #include "net/clients/write_guards.h"
 #include "net/node/node.h"
 
@@ -135,6 +136,7 @@ struct host {
     struct doctor *doctor; /* NULL in the host of the decided keys, as is `health` */
     struct health *health;
     _Atomic uint64_t writes_saved; /* node_write_count, at the last good checkpoint */
+    struct peer_guard peer_guard;
     const char *config_file; /* NULL: none */
     struct slowlog *slowlog;
     struct audit_log *audit_log; /* NULL in the host of the decided keys */

@@ -142,7 +142,7 @@ static bool read_users(struct reading *r, struct buf *error) {
             "aclfile has no users, so it leaves all rights to the user 'default', %s; add lines such as: user app on >password ~* +@all",
             r->users.fallback->user->nopass ? "without a password" : "with requirepass");
     buf_fini(&lines);
-    return good;
+    return good && peer_guard_allows(r->host, r->users.fallback->user, error);
 }
 
 static bool load(struct host *h, bool everywhere, struct session *by, struct buf *error) {

@@ -198,6 +198,7 @@ static void check_member(struct app *a, struct peer_ports *gossip) {
     report(a, leaf_is_not_meant(a));
     report(a, peering_check(a, gossip));
     report(a, start_check(a));
+    a->host.peer_guard = start_peer_guard(a);
     report(a, check_owners(a) && check_path(a, OPTION_DIR, access_to_dir) && each_data_file(a, OPTION_DIR, check_header));
     report(a, ssd_check(a) && check_path(a, OPTION_SSD_DIR, access_to_dir));
     report(a, !archiver_wanted(a->config) || archiver_check(a->config, &a->error));

@@ -179,12 +179,21 @@ static enum status port_rewrite(void *arg, struct buf *error) {
     return config_save(a->config, a->config_file, error);
 }
 
+static bool asks_for_login(const struct app *a, struct config_pair pair) {
+    size_t option;
+    if (!config_find(a->config, pair.name, &option)) return false;
+    return option == OPTION_REQUIREPASS ? pair.value.len : option == OPTION_TLS_AUTH_CLIENTS && a->tls && bytes_is(pair.value, "yes");
+}
+
 static enum status port_set(void *arg, const struct config_pair *pairs, size_t count, size_t *failed, struct buf *error) {
     struct app *a = arg;
     if (!leaf_allows(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
     if (!listeners_allow(a, pairs, count, failed, error)) return STATUS_ERR_INVALID;
+    for (*failed = 0; *failed < count; ++*failed)
+        if (asks_for_login(a, pairs[*failed]) && !peer_guard_allows_login(&a->host, error)) return STATUS_ERR_INVALID;
     enum status status = a->tls ? tls_set_options(a->tls, pairs, count, failed, error) : config_set(a->config, pairs, count, failed, error);
     if (status == STATUS_OK) listeners_follow_options(a);
+    if (a->tls) accounts_follow_certificates(&a->host);
     logfile_follow_options(a->config);
     start_fit_removal_log(a);
     return status;
@@ -211,7 +220,8 @@ static bool load(struct app *a, int signals) {
     health_tick(&a->host);
     a->durable = durable_open(&a->host, dir, a->cluster_name, is_interrupted, &j, &a->error);
     mem_free(dir);
-    return a->durable && consensus_threads_open(a, is_interrupted, &j);
+    if (a->durable && a->host.peer_guard.is_keyless) accounts_follow_cluster(&a->host, true); /* before any peer is heard */
+    return a->durable && peer_guard_allows_start(&a->host, &a->error) && consensus_threads_open(a, is_interrupted, &j);
 }
 
 #define JOIN_LOOK_US 10000
@@ -247,6 +257,7 @@ static bool open_clients(struct app *a) {
     a->importer = importer_new(&a->host);
     jobs_init(&a->jobs, wake_sessions, a);
     host_init(&a->host, a->node, a->config, &ports);
+    if (!a->host.upstream) a->host.peer_guard = start_peer_guard(a);
     a->host.renames = a->renames;
     a->host.config_file = a->config_file;
     atomic_store(&a->host.loading, !a->host.upstream);
@@ -449,6 +460,7 @@ static int run_node(struct app *a) {
 
 static int run_main(int argc, char **argv) {
     struct app a = {.config = options_new()};
+    config_hide_secrets(a.config, argc, argv);
     if (argc > 1 && (!strcmp(argv[1], "--help") || !strcmp(argv[1], "-h"))) return argc > 2 ? search_help(&a, argv[2]) : help(&a);
     if (argc == 2 && !strcmp(argv[1], "--commands")) return print_list(&a, command_list_markdown);
     if (argc == 2 && !strcmp(argv[1], "--metrics")) return print_list(&a, metrics_list_markdown);

@@ -9,8 +9,10 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "core/os_posix.h"
+#include "gossip/members/joins.h"
 #include "net/clients/accounts.h"
 #include "net/node/defrag.h"
+#include "net/tls/tls.h"
 
 /* Redis works in dir, so the relative paths of its configuration begin there. */
 static void find_files_in_dir(struct config *config) {
@@ -44,6 +46,8 @@ bool is_loopback(const char *host) {
 
 static bool load_keys(struct app *a, struct keyring *keys) {
     enum status status = config_read_keys(a->config, OPTION_CLUSTER_KEY_FILE, KEYRING_GOSSIP, keys, &a->error);
+    if (status == STATUS_OK && keyring_has_well_known(keys, KEYRING_GOSSIP))
+        log_line(LOG_WARNING, "cluster-key-file has a line of zeros, which admits nodes without a key; remove it once all nodes have another");
     if (status != STATUS_ERR_NOT_FOUND) return status == STATUS_OK;
     char *bind = option_text(a, OPTION_GOSSIP_BIND);
     bool is_local = is_loopback(bind) && is_loopback(a->address);
@@ -55,6 +59,13 @@ static bool load_keys(struct app *a, struct keyring *keys) {
                    bind, a->address);
     mem_free(bind);
     return is_local;
+}
+
+struct peer_guard start_peer_guard(const struct app *a) {
+    const char *join = a->join.len ? (const char *)a->join.data : "";
+    return (struct peer_guard){.is_keyless = !config_has_text(a->config, OPTION_CLUSTER_KEY_FILE),
+                               .has_join = *join && !address_is_same(join, a->address),
+                               .has_tls = tls_is_wanted(a->config)};
 }
 
 static void on_wake(void *arg) { replicator_wake(((struct app *)arg)->replicator); }

@@ -59,6 +59,7 @@ bool start_load_options(const struct app *a, struct config *config, struct buf *
 bool start_node(struct app *a);
 /* Shrinks the log after maxmemory was lowered, since the log counts towards the memory bound. */
 void start_fit_removal_log(struct app *a);
+struct peer_guard start_peer_guard(const struct app *a); /* of a member; needs the addresses */
 bool start_check(struct app *a); /* for check_config; needs the address */
 
 /* check_posix.c: anneal-server --check-config. It does not listen, dial, lock or write, so it may run beside a node. */
