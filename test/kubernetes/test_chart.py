@@ -167,6 +167,21 @@ def test_options_arrive_as_the_server_reads_them(render):
     assert wanted.items() <= options_of(render({"options": given})).items()
 
 
+def test_a_client_stays_on_one_pod(render):
+    def affinities(values):
+        return {item["metadata"]["name"]: item["spec"]["sessionAffinity"] for item in render(values, kind="Service")}
+
+    assert affinities({"leaves": {"replicas": 1}}) == {"anneal": "ClientIP", "anneal-leaves": "ClientIP", "anneal-nodes": "None"}
+    assert affinities({"service": {"sessionAffinity": "None"}})["anneal"] == "None"
+
+
+def test_the_store_keeps_a_day_and_a_pod_without_a_volume_saves_nothing(render):
+    store = {"objectStore": {"url": "s3://bucket/prefix"}}
+    assert options_of(render(store))["object-store-keep"] == "86400"
+    assert options_of(render({**store, "options": {"object-store-keep": 0}}))["object-store-keep"] == "0"
+    assert {"appendonly": "no", "save": ""}.items() <= options_of(render({"persistence": {"enabled": False}})).items()
+
+
 def test_cold_values_go_to_the_volume_unless_another_directory_is_named(render):
     given = [{}, {"ssd-max-size": "5gb"}, {"ssd-max-size": "5gb", "ssd-dir": "/nvme"}]
     assert [options_of(render({"options": options})).get("ssd-dir") for options in given] == [None, "/data/ssd", "/nvme"]

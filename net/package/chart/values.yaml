@@ -45,7 +45,7 @@ persistence:
 existingSecret: ""
 
 objectStore:
-  url: ""  # s3://bucket/prefix; empty: none
+  url: ""  # s3://bucket/prefix; empty: none. It keeps a day of history, unless options.object-store-keep says otherwise
   endpoint: ""  # empty: AWS
   region: ""
   # A secret with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: the role of the service account.
@@ -80,7 +80,7 @@ leaves:
   tls: false  # dial with TLS. The nodes of this release are dialled so with tls.only, too
   caSecret: ""  # a secret with the `ca.crt` of the upstream. Empty: public authorities, or tls.secret for the nodes of this release
   resources: {}  # empty: as for the nodes
-  service: {type: ClusterIP, annotations: {}}
+  service: {type: ClusterIP, sessionAffinity: ClientIP, annotations: {}}
   # Leaves get these in place of the nodes' values.
   options: {}  # such as leaf-stale-ms: "5000 page: 3600000"
   env: []
@@ -100,6 +100,8 @@ tls:
 
 service:
   type: ClusterIP
+  # ClientIP keeps all connections of a client on one node. With None, a pool of connections can miss its own writes.
+  sessionAffinity: ClientIP
   port: 6379
   annotations: {}
 # The port for clients of Redis Cluster, such as 7000; 0: none. They must reach the pods by their own addresses.

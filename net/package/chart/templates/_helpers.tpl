@@ -15,6 +15,15 @@
 {{- $_ := set .Values "leaves" (merge (.Values.leaves | default dict) (dict "options" dict)) }}
 {{- end }}
 
+{{/* All connections of a client go to one pod, so that it reads its own writes. Kubernetes allows no longer timeout. */}}
+{{- define "anneal.affinity" -}}
+{{- $affinity := dig "sessionAffinity" "" (. | default dict) | default "ClientIP" -}}
+sessionAffinity: {{ $affinity }}
+{{- if eq $affinity "ClientIP" }}
+sessionAffinityConfig: {clientIP: {timeoutSeconds: 86400}}
+{{- end }}
+{{- end }}
+
 {{- define "anneal.secret" -}}
 {{ .Values.existingSecret | default (include "anneal.name" .) }}
 {{- end }}
@@ -239,11 +248,13 @@ lifecycle:
 
 {{- $options := dict "bind" "0.0.0.0 -::" "gossip-bind" "$(POD_IP)" "http-bind" (ternary "::" "0.0.0.0" $v.ipv6) }}
 {{- include "anneal.setMemory" (list $options $v.resources $v.maxmemoryPercent) }}
+{{- if not $v.persistence.enabled }}{{ $_ := set $options "save" "" }}{{ end }}
 {{- if get $v.options "ssd-max-size" }}{{ $_ := set $options "ssd-dir" "/data/ssd" }}{{ end }}
 {{- if $v.gossip.domain }}{{ $_ := set $options "replica-announce-ip" "$(POD_IP)" }}{{ end }}
 {{- with $voters }}{{ $_ := set $options "voters" . }}{{ end }}
 {{- if $v.objectStore.url }}
 {{- $_ := set $options "object-store" $v.objectStore.url }}
+{{- $_ := set $options "object-store-keep" 86400 }}
 {{- with $v.objectStore.endpoint }}{{ $_ := set $options "object-store-endpoint" . }}{{ end }}
 {{- with $v.objectStore.region }}{{ $_ := set $options "object-store-region" . }}{{ end }}
 {{- end }}

@@ -37,7 +37,7 @@
 {{- toJson $options }}
 {{- end }}
 
-{{/* The arguments of a leaf, as a list of YAML. The image turns appendonly on. */}}
+{{/* The arguments of a leaf, as a list of YAML. The images of earlier releases turn appendonly on. */}}
 {{- define "anneal.leafArguments" -}}
 {{- $v := .Values }}
 {{- include "anneal.checkLeaves" $v }}

@@ -74,6 +74,7 @@ metadata: {{- include "anneal.leafMetadata" . | nindent 2 }}
   {{- end }}
 spec:
   type: {{ dig "service" "type" "ClusterIP" $leaves }}
+  {{- include "anneal.affinity" $leaves.service | nindent 2 }}
   selector: {{ toJson $pods }}
   ports:
     {{- range $name, $port := omit $ports "http" "https" }}

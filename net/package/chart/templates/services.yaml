@@ -1,7 +1,7 @@
 {{- include "anneal.addDefaults" . }}
 {{- if not .Values.leaves.upstream }}
 {{- $ports := include "anneal.ports" . | fromJson -}}
-# For clients: the nodes that are ready.
+# For clients: the nodes that are ready. sessionAffinity keeps each client on one of them.
 apiVersion: v1
 kind: Service
 metadata:
@@ -13,6 +13,7 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- include "anneal.affinity" .Values.service | nindent 2 }}
   selector: {{- include "anneal.selector" . | nindent 4 }}
   ports:
     {{- if $ports.redis }}
