@@ -397,7 +397,10 @@ void joins_write_settled(struct gossip *g, struct buf *out) {
             if (e->kind == JOIN_HINTS) return;
             const struct member *m = member_find(g, j->found);
             buf_put(out, j->address, strlen(j->address) + 1);
-            buf_put_byte(out, m && is_alive(g, m) ? MESH_HAS_MEMBER : j->answered ? MESH_ANSWERED : j->is_vacant ? MESH_VACANT : MESH_SILENT);
+            buf_put_byte(out, m && is_alive(g, m) ? MESH_HAS_MEMBER
+                              : j->answered       ? MESH_ANSWERED
+                              : j->is_vacant      ? MESH_VACANT
+                                                  : MESH_SILENT);
         }
     }
 }

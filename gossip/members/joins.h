@@ -59,9 +59,9 @@ void joins_tick(struct gossip *g);
 void joins_free(struct gossip *g);
 void joins_answered(struct gossip *g, uint64_t token, struct replica_id sender); /* a table answered the join message with this token */
 void joins_note_table(struct gossip *g, const struct member *m);                 /* the member has sent its table */
-bool joins_may_hide_node(struct gossip *g);       /* a node that no member knows may be at one of the addresses */
-bool members_are_joining(struct gossip *g);       /* no node answers at some address, or some name has none */
-const char *joins_silent(const struct gossip *g); /* an entry where a cluster may be that has not answered; NULL: there is none */
+bool joins_may_hide_node(struct gossip *g);            /* a node that no member knows may be at one of the addresses */
+bool members_are_joining(struct gossip *g);            /* no node answers at some address, or some name has none */
+const char *joins_silent(const struct gossip *g);      /* an entry where a cluster may be that has not answered; NULL: there is none */
 struct join *joins_unanswered(const struct gossip *g); /* an address that may have an unknown node, and is not vacant; NULL: none */
 void members_hangup_join(struct gossip *g, struct join *j);
 

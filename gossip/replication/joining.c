@@ -70,10 +70,11 @@ static struct join *silent_join(const struct gossip *g) { return *g->config.grou
 
 bool joining_seeks(const struct gossip *g) { return g->own.is_new && (silent_member(g) || silent_join(g)); }
 
+/* A member that cannot be dialled may be waiting for this node itself. */
 static const struct member *seeking_member(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (member_counts(m) && sends_digests(g, m) && m->replication->report.seeks) return m;
+        if (member_counts(m) && m->up && sends_digests(g, m) && m->replication->report.seeks) return m;
     }
     return NULL;
 }
@@ -127,26 +128,9 @@ static bool awaits_lookup(struct gossip *g) {
     return joins_unresolved(g) && !mesh_knows && is_empty(g);
 }
 
-/* A new node may hear members that have the data, and have a link to none, since their names do not resolve. Such a member gets no
- * heartbeats and falls silent. It is then down for a moment, before it answers the next join message. */
-static void look_for_unlinked(struct gossip *g) {
-    int64_t *until_us = &g->replication->copying.unlinked_until_us;
-    for (uint32_t i = 0; i < g->member_count && !g->own.recovered; i++) {
-        const struct member *m = g->members[i];
-        if (!member_counts(m) || !m->replication->report.joined) continue;
-        if (m->up) {
-            *until_us = 0;
-            return;
-        }
-        if (m->logged_indirect) *until_us = max_i64(*until_us, m->last_message_us + 2 * g->config.down_ms * MS);
-    }
-}
-
-static bool awaits_link(const struct gossip *g) { return g->now.mono_us < g->replication->copying.unlinked_until_us; }
-
 static bool is_blocked(struct gossip *g) {
     if (g->foreign.stranded || one_way_awaits_answer(g)) return true;
-    return !g->own.has_writes && (awaits_link(g) || (joins_reach(g) != JOINS_OTHER_NODE && awaits_lookup(g)));
+    return !g->own.has_writes && joins_reach(g) != JOINS_OTHER_NODE && awaits_lookup(g);
 }
 
 /* True if the nodes that have sent no digest are taken for absent. A member of another region gets until it is down. The distance to an
@@ -186,13 +170,14 @@ static bool has_joined(struct gossip *g) {
             continue;
         }
         heard = true;
+        settled = settled && !m->replication->report.seeks; /* its digest may come before the link to it is up */
         sure = sure || m->replication->report.joined;
         lacks = lacks || !has_what_it_had(g, m);
     }
     g->replication->copying.has_met_joined |= sure;
     if (!sure && (may_miss_cluster(g) || has_just_resumed(g))) return false;
     if (!heard && is_searching(g, waited_us)) return false;
-    if ((!sure && awaits_lookup(g)) || awaits_link(g)) return false;
+    if (!sure && awaits_lookup(g)) return false;
     return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || has_waited_for_silent(g))));
 }
 
@@ -382,7 +367,6 @@ bool joining_is_over(struct gossip *g) {
     if (g->own.has_values) return true;
     if (!g->own.begun) return false; /* the time of a load is no wait for peers */
     c->progress_us = max_i64(c->progress_us, g->own.has_writes ? progress_of_values(g) : progress_of_writes(g));
-    look_for_unlinked(g);
     if (is_blocked(g)) c->blocked_us = g->now.mono_us;
     note_progress(g);
     g->own.has_writes = g->own.has_writes || has_joined(g);

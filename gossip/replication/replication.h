@@ -232,8 +232,7 @@ struct replication {
         int64_t progress_us, noted_us;
         int64_t stepped_us, resumed_us;        /* the last step; the first one after the process stood still */
         bool has_met_joined;                   /* a member that had the data was heard */
-        int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest, a lookup or a link */
-        int64_t unlinked_until_us;             /* how long to wait for a member that has the data, but no link */
+        int64_t blocked_us;                    /* when this node was last unfit, or waited for a first digest or a lookup */
         uint64_t arrived, lacks, ghosts_least; /* progress counters at the last check */
         uint8_t file_load;                     /* file_loads.h */
         uint64_t loader;                       /* see gossip_follow_loader */
@@ -455,7 +454,7 @@ bool one_way_awaits_answer(const struct gossip *g); /* a connected node has sent
 void joining_begin(struct gossip *g); /* call it at the beginning of each step */
 void joining_tick(struct gossip *g);
 bool joining_is_over(struct gossip *g);
-bool joining_seeks(const struct gossip *g); /* see point_report.seeks */
+bool joining_seeks(const struct gossip *g);      /* see point_report.seeks */
 bool joining_is_overdue(const struct gossip *g); /* the configured timeout has passed */
 bool joining_has_writes(const struct gossip *g); /* all awaited writes have arrived, perhaps as ghosts */
 int64_t founding_tick(struct gossip *g);         /* calls levels_tick */

@@ -14,7 +14,8 @@ struct early_miss {
 bool lookahead_is_wanted(const struct session *s) {
     const struct host *h = s->host;
     if (!s->wait.parked || !s->wait.reason->is_for_nodes || !s->authenticated || s->closing || h->front) return false;
-    bool may_miss = (atomic_load(&h->node->asks) && atomic_load(&h->node->farthest_peer)) || atomic_load(&h->node->memory.evicts) || h->upstream;
+    bool may_miss =
+        (atomic_load(&h->node->asks) && atomic_load(&h->node->farthest_peer)) || atomic_load(&h->node->memory.evicts) || h->upstream;
     return may_miss && (!s->lookahead || s->lookahead->weight < WEIGHT_MAX);
 }
 

@@ -123,12 +123,9 @@ static void gather_data(struct facts *f, struct host *h, bool is_tick) {
     if (f->is_saved || (is_tick && f->ticks % DATA_TICKS)) return;
     f->has_imported = import.import_keys || import.import_commands;
     f->keys = databases_count_keys(node);
-    f->expiring_keys = 0;
     int64_t now_ms = node_now(node).wall_ms;
-    for (uint32_t i = 0; i < node->shard_count; i++) {
-        f->expiring_keys += shard_expiring_count(node->shards[i]);
+    for (uint32_t i = 0; i < node->shard_count; i++)
         if (!f->has_sessions && (!is_tick || (i + f->ticks) % SLOW_TICKS == 0)) f->has_sessions = shows_sessions(node->shards[i], now_ms);
-    }
     if (!f->keys) f->has_sessions = false;
 }
 

@@ -43,7 +43,7 @@ struct facts {
     uint64_t leaf_limit;               /* the limit for a leaf's copies, even without maxmemory; 0 on a member */
     bool is_crowded;                   /* see oom_is_crowded */
     uint64_t stored_shard_bytes;       /* size of the largest shard, including its values on the SSD; 0 without an object store */
-    uint64_t keys, expiring_keys;
+    uint64_t keys;
     bool is_saved; /* the data are on a disk of this group, or in the object store */
     bool has_imported, has_sessions;
     char unloaded[METRIC_TEXT_BYTES]; /* the metric import_unloaded */

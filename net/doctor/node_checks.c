@@ -5,8 +5,6 @@
 
 /* -------------------------------------------------------------- persistence */
 
-#define LASTING_KEYS_MIN 1000U
-
 static bool has_clue(const struct facts *facts, enum finding_kind kind) {
     CLUES_EACH (c, &facts->clues)
         if (c->kind == kind) return true;
@@ -21,14 +19,11 @@ static bool evicts_any_key(const struct config *config) {
 /* NULL: the data look like a cache. */
 static const char *lasting_data(const struct facts *facts) {
     const struct config *config = facts->config;
-    uint64_t lasting = sub_or_zero(facts->keys, facts->expiring_keys);
     if (facts->has_imported) return "data from Redis";
     if (config_integer(config, OPTION_FINAL_DELETES)) return "sessions";
     if (evicts_any_key(config)) return NULL;
     if (facts->has_sessions) return "sessions";
-    if (has_clue(facts, FINDING_MERGED_QUEUES)) return "a queue";
-    bool is_meant = config_is_set(config, OPTION_SAVE);
-    return !is_meant && lasting >= LASTING_KEYS_MIN && lasting > facts->expiring_keys ? "mostly keys that never expire" : NULL;
+    return has_clue(facts, FINDING_MERGED_QUEUES) ? "a queue" : NULL;
 }
 
 void check_unsaved_data(const struct facts *facts, struct findings *out) {

@@ -99,7 +99,9 @@ static bool check_default_dir(struct app *a) {
                     getcwd(here, sizeof here) ? here : ".", why);
 }
 
-bool check_owners(struct app *a) { return check_default_dir(a) && each_data_file(a, OPTION_DIR, check_owner) && each_data_file(a, OPTION_SSD_DIR, check_owner); }
+bool check_owners(struct app *a) {
+    return check_default_dir(a) && each_data_file(a, OPTION_DIR, check_owner) && each_data_file(a, OPTION_SSD_DIR, check_owner);
+}
 
 /* Reads the file's first record, which is nearly always its header. */
 static bool check_header(struct app *a, const char *dir, const char *path) {

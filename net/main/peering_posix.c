@@ -13,7 +13,7 @@
 #define EARLY_US SECOND_US
 #define LATER_US (5 * SECOND_US)
 #define PROBE_US (3 * SECOND_US) /* the timeout of a probe, and the pause after one that was not refused */
-#define MISSES_LOGGED 10U /* fewer misses are not logged, since they are normal at startup */
+#define MISSES_LOGGED 10U        /* fewer misses are not logged, since they are normal at startup */
 
 /* -------------------------------------------------------------------- ports */
 

@@ -25,7 +25,8 @@ static void find_files_in_dir(struct config *config) {
         config_string(config, OPTION_DIR, &path);
         buf_printf(&path, "/%s", name);
         const char *in_dir = buf_c_string(&path);
-        if (*name && *name != '/' && access(name, F_OK) != 0 && access(in_dir, F_OK) == 0) config_put(config, options[i], bytes_str(in_dir));
+        if (*name && *name != '/' && access(name, F_OK) != 0 && access(in_dir, F_OK) == 0)
+            config_put(config, options[i], bytes_str(in_dir));
         mem_free(name);
         buf_fini(&path);
     }
@@ -47,7 +48,8 @@ bool is_loopback(const char *host) {
 static bool load_keys(struct app *a, struct keyring *keys) {
     enum status status = config_read_keys(a->config, OPTION_CLUSTER_KEY_FILE, KEYRING_GOSSIP, keys, &a->error);
     if (status == STATUS_OK && keyring_has_well_known(keys, KEYRING_GOSSIP))
-        log_line(LOG_WARNING, "cluster-key-file has a line of zeros, which admits nodes without a key; remove it once all nodes have another");
+        log_line(LOG_WARNING,
+                 "cluster-key-file has a line of zeros, which admits nodes without a key; remove it once all nodes have another");
     if (status != STATUS_ERR_NOT_FOUND) return status == STATUS_OK;
     char *bind = option_text(a, OPTION_GOSSIP_BIND);
     bool is_local = is_loopback(bind) && is_loopback(a->address);

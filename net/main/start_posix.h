@@ -40,7 +40,7 @@ struct app {
     struct peering_probe {  /* peering_is_vacant */
         char address[GOSSIP_ADDRESS_MAX];
         struct address to;
-        struct dialler *dialler; /* NULL: the probe has ended */
+        struct dialler *dialler;          /* NULL: the probe has ended */
         char refused[GOSSIP_ADDRESS_MAX]; /* the last such address, until gossip has been told */
         int64_t next_us;
     } probe;
@@ -60,7 +60,7 @@ bool start_node(struct app *a);
 /* Shrinks the log after maxmemory was lowered, since the log counts towards the memory bound. */
 void start_fit_removal_log(struct app *a);
 struct peer_guard start_peer_guard(const struct app *a); /* of a member; needs the addresses */
-bool start_check(struct app *a); /* for check_config; needs the address */
+bool start_check(struct app *a);                         /* for check_config; needs the address */
 
 /* check_posix.c: anneal-server --check-config. It does not listen, dial, lock or write, so it may run beside a node. */
 

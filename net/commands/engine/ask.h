@@ -12,11 +12,20 @@ static inline bool ask_is_on(const struct node *node) {
     return atomic_load_explicit(&node->farthest_peer, memory_order_relaxed) && atomic_load_explicit(&node->asks, memory_order_relaxed);
 }
 
+#define ASK_NEW_MS_MOST 16000 /* more than the time for which ask_is_new holds */
+
+/* ask_is_new in fewer instructions. It may err towards true. */
+static inline __attribute__((always_inline)) bool ask_may_be_new(const struct call *call) {
+    const uint8_t *key = call->argv[1].data;
+    if (unlikely(call->first_ref.name.data != key) && call->first_key != key) return true;
+    return recent_has(&call->node->new_keys, call->first_ref.hash, call->now_ms, ASK_NEW_MS_MOST);
+}
+
 /* A key that exists may be outdated if a far peer has just created it, or if a question for it is under way. */
-static inline bool ask_trusts_hit(const struct call *call) {
+static inline __attribute__((always_inline)) bool ask_trusts_hit(const struct call *call) {
     const struct session *s = call->session;
-    return atomic_load_explicit(&call->node->farthest_peer, memory_order_relaxed) == PEER_NEAR && s && !s->wait.reason && !s->lookahead &&
-           !call->has_missed;
+    if (!s || s->wait.reason || s->lookahead || call->has_missed) return false;
+    return atomic_load_explicit(&call->node->farthest_peer, memory_order_relaxed) == PEER_NEAR || !ask_may_be_new(call);
 }
 
 /* SET key value, perhaps with EX or PX. */
@@ -28,7 +37,7 @@ static inline bool ask_has_no_condition(const struct call *call) {
 
 bool ask_may_cover(const struct call *call); /* false: the option covers none of its keys */
 
-static INLINED bool ask_applies(const struct call *call) {
+static inline __attribute__((always_inline)) bool ask_applies(const struct call *call) {
     if (likely(!ask_is_on(call->node))) return false;
     if (call->command->asks_when == ASKS_AFTER_MISS && ask_trusts_hit(call)) return false;
     return !(call->command->asks_when == ASKS_BY_OPTION && ask_has_no_condition(call)) && ask_may_cover(call);

@@ -78,7 +78,7 @@ void voter_tell_capacity(struct voter *v, struct voter_capacity capacity);
 /* Returns the leader's limit for the decided keys in bytes, given its own limit `own`. UINT64_MAX: no limit. */
 uint64_t voter_memory_limit(struct voter *v, uint64_t own);
 void voter_tell_applied(struct voter *v, uint64_t index); /* the keys in memory have all proposals up to this entry */
-const char *voter_why_unready(struct voter *v); /* for /readyz. NULL: the next voter may restart */
+const char *voter_why_unready(struct voter *v);           /* for /readyz. NULL: the next voter may restart */
 /* Takes this voter out of Raft until the next start, because an entry cannot be applied. */
 void voter_fail(struct voter *v);
 

@@ -459,7 +459,8 @@ static bool load_if_due(struct load *l, struct buf *error) {
 /* Redis ignores an AOF by default, so a Redis that left both files may have been writing either. */
 static void refuse_to_guess(const struct config *config, const struct redis_files *aof, struct redis_files *dump) {
     if (!aof->path || !dump->path || dump->error.len || config_is_set(config, OPTION_APPENDONLY)) return;
-    buf_printf(&dump->error, "%s is there too, and one of them may be outdated. If Redis had appendonly yes, set that here. Otherwise remove the AOF",
+    buf_printf(&dump->error,
+               "%s is there too, and one of them may be outdated. If Redis had appendonly yes, set that here. Otherwise remove the AOF",
                aof->path);
 }
 

@@ -2,6 +2,7 @@
 
 #include "lattice/cache/copied.h"
 #include "lattice/cache/lacked.h"
+#include "net/commands/engine/ask.h"
 #include "net/commands/engine/invalidating.h"
 #include "net/options.h"
 #include "net/routing/invalidation/copy_index.h"
@@ -143,7 +144,8 @@ static unsigned answer_missing(const struct reading *r) {
     struct session *s = r->call->session;
     invalidating_missed(r->call, r->call->argv[1]);
     if (may_exist(&r->place, r->call->now_ms)) return COPY_FAILED;
-    bool asks = matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), r->call->argv[1]);
+    bool is_moot = atomic_load(&r->call->node->asks_by_default) && !ask_is_on(r->call->node); /* it has no peer to ask */
+    bool asks = !is_moot && matcher_number(config_matcher(s->host->config, OPTION_ASK_PEERS, &s->asked_keys), r->call->argv[1]);
     return asks || has_lease(r) ? COPY_UNCOPIED : COPY_ABSENT;
 }
 
