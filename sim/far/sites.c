@@ -24,6 +24,7 @@ static void open_site(struct scenario *s, uint32_t index) {
     site->started_us = s->now_us;
     site->config = config_new(option_table, OPTION_COUNT);
     set_option(site, "evicted-reads-ms", "0"); /* the judge's reads must not fetch what the node would have left out */
+    set_option(site, "ask-peers", "");
     if (site_is_small(s, index)) {
         snprintf(limit, sizeof limit, "%lld", (long long)s->swarm->small_bytes);
         set_option(site, "maxmemory", limit);

@@ -118,6 +118,7 @@ void client_up(struct run *r, uint32_t index) {
     if (c->session) return;
     c->config = config_new(option_table, OPTION_COUNT);
     set_option(c->config, "shutdown-timeout", "0"); /* ANNEAL LEAVE does not wait, which is the harder case for the others */
+    set_option(c->config, "ask-peers", "");         /* only the traveller can wait for an answer */
     world_node(r->world, index)->room.all_sizes = r->seed % 2 && !r->swarm.defaults;
     if (r->swarm.shortages) world_node(r->world, index)->room.oom.floor_bytes = (uint64_t)swarm_limit(&r->swarm, index);
     if (may_lack_values(r)) set_option(c->config, "evicted-reads-ms", "0");

@@ -126,12 +126,14 @@ static void start_node_again(struct run *r, uint32_t index) {
     use_keys(r, (index + 1) % world_node_count(r->world), "start", count, true);
     if (is_cut_off) {
         world_isolate(r->world, index);
-        if (serves_within(r, index, down_us + up_to(r, 90 * SECOND_US))) return run_fail(r, index, "is new in a partition, and serves without data");
+        if (serves_within(r, index, down_us + up_to(r, 90 * SECOND_US)))
+            return run_fail(r, index, "is new in a partition, and serves without data");
         world_heal(r->world);
     }
     if (!serves_within(r, index, PATIENCE_US)) return run_fail(r, index, "has started again, and does not get ready");
     int64_t found = use_keys(r, index, "start", count, false).found;
-    if (found < count) run_fail(r, index, "serves after a start, and lacks %lld keys that its peers had before", (long long)(count - found));
+    if (found < count)
+        run_fail(r, index, "serves after a start, and lacks %lld keys that its peers had before", (long long)(count - found));
     r->counts.starts_checked++;
 }
 

@@ -14,7 +14,7 @@ from story import HERE, clients, tell
 sys.path.insert(0, os.path.join(os.path.dirname(HERE), "integration"))
 import groups  # noqa: E402
 from certificates import Authority  # noqa: E402
-from servers import free_port, until  # noqa: E402
+from servers import KEYED, free_port, until  # noqa: E402
 
 CARTS, OFFERS, OFFER = 20, 1000, "o" * 200
 SLOWLY = "LIMIT", "50"
@@ -115,7 +115,7 @@ def story(*_):
     tls_ports = [free_port() for _ in range(6)]
     tls = [["--cluster-client-tls-port", str(port)] for port in tls_ports]
     os.environ["CERTIFICATES"] = os.getcwd()
-    options = "--appendonly", "yes", "--threads", "1", *Authority(os.getcwd()).server_options()
+    options = *KEYED, "--threads", "1", *Authority(os.getcwd()).server_options()
     with groups.grouped("aabb", *options, own=dict(enumerate(tls)), shards=8) as (cluster, nodes):
         operator = Operator(cluster, nodes)
         operator.check()

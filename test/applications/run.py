@@ -28,7 +28,7 @@ from certificates import Authority  # noqa: E402
 from decided import trials  # noqa: E402
 import limiters.checks  # noqa: E402
 import limiters.libraries  # noqa: E402
-from servers import PATIENCE, Cluster, Server, connected, free_port, until  # noqa: E402
+from servers import KEYED, PATIENCE, Cluster, Server, connected, free_port, until  # noqa: E402
 from sessions import libraries, stories  # noqa: E402
 from network import make_network  # noqa: E402
 
@@ -91,7 +91,7 @@ def tls_options():
 @contextlib.contextmanager
 def nodes():
     """The ports of three nodes that know each other."""
-    with tls_options() as tls, Cluster(3, memcached=True, own={0: tls}) as cluster:
+    with tls_options() as tls, Cluster(3, *KEYED, memcached=True, own={0: tls}) as cluster:
         connected([redis.Redis(port=port) for port in cluster.ports])
         os.environ["MEMCACHED_PORTS"] = " ".join(map(str, cluster.memcached))
         yield cluster.ports

@@ -26,7 +26,7 @@ import spread
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../integration"))
 import groups  # noqa: E402
-from servers import NEWER, Server, free_port, until  # noqa: E402
+from servers import NEWER, NO_DISK, Server, free_port, until  # noqa: E402
 from spread import in_turns, ratio  # noqa: E402
 
 KEYS = [f"key:{n:012d}" for n in range(100_000)]
@@ -90,7 +90,7 @@ class Grouped:
 
     def __init__(self, stack: contextlib.ExitStack, count: int, size: int, keys: Sequence[str] = KEYS) -> None:
         names = "".join(name * size for name in "abcd"[:count])
-        self.cluster, self.clients = stack.enter_context(groups.grouped(names, "--threads", "1", shards=256))
+        self.cluster, self.clients = stack.enter_context(groups.grouped(names, "--threads", "1", *NO_DISK, shards=256))
         self.size, self.shares = size, keys_by_group(count, keys)
         self.direct = list(zip(self.cluster.cluster_ports[::size], self.shares))
         fill(self.direct)

@@ -9,7 +9,7 @@ import time
 import redis
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.abspath(__file__)), "../integration"))
-from servers import NEWER, Cluster, Server, free_port  # noqa: E402
+from servers import NEWER, NO_DISK, Cluster, Server, free_port  # noqa: E402
 
 REDIS = NEWER["redis"] if os.path.exists(NEWER["redis"]) else "redis-server"
 ROUNDS = 3
@@ -50,7 +50,7 @@ def compare(folder, port):
         theirs = measure(replica, ["replicaof", "127.0.0.1", port], lambda info: info["master_link_status"] == "up")
     finally:
         replica.kill()
-    with Cluster(1) as cluster:
+    with Cluster(1, *NO_DISK) as cluster:
         command = ["anneal", "import", f"redis://127.0.0.1:{port}"]
         ours = measure(cluster.nodes[0], command, lambda info: info["import_state"] == "following")
     return theirs[0] / ours[0], theirs[1] / ours[1], ours[2], ours[0]

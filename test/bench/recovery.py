@@ -17,7 +17,7 @@ import seaweedfs  # noqa: E402
 import servers  # noqa: E402
 from large_keys import MB  # noqa: E402
 from proxy import Proxy  # noqa: E402
-from servers import Cluster  # noqa: E402
+from servers import NO_DISK, Cluster  # noqa: E402
 from stores import checkpointed, client_of, connect, flushed, on_s3, store_info, wipe  # noqa: E402
 
 SCALES = 1, 10
@@ -44,7 +44,7 @@ def write_keys(client, count, size, parts=1):
 
 def restore_costs(weed, keys, rewrites):
     """Returns the bytes and requests of a restore, the LISTs of a poll, and the objects in the store."""
-    with Proxy(weed.port) as proxy, Cluster(1, *fresh(weed, proxy.endpoint, 10), "--object-store-keep", "86400") as cluster:
+    with Proxy(weed.port) as proxy, Cluster(1, *fresh(weed, proxy.endpoint, 10), "--object-store-keep", "86400", *NO_DISK) as cluster:
         client = connect(cluster, 0)
         for turn in range(rewrites + 1):
             write_keys(client, keys, VALUE_BYTES, keys // 200)
@@ -91,7 +91,7 @@ def measure_ssd(_):
     say("-- bytes read at a clean restart with an SSD: maxmemory 32mb, values of 10 kB")
     for scale in SCALES:
         sizes = "--maxmemory", "32mb", "--ssd-max-size", "8gb"
-        with tempfile.TemporaryDirectory() as folder, Cluster(1, "--ssd-dir", folder, *sizes) as cluster:
+        with tempfile.TemporaryDirectory() as folder, Cluster(1, "--ssd-dir", folder, *sizes, *NO_DISK) as cluster:
             client, value = connect(cluster, 0), random.randbytes(10000)
             for first in range(0, 20000 * scale, 100):
                 client.mset({f"key:{n}": value for n in range(first, first + 100)})

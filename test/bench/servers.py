@@ -15,7 +15,8 @@ ANNEAL = os.environ.get("ANNEAL_SERVER", "build/anneal-server")
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
 os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
-REDIS = ["--bind", "127.0.0.1", "--save", "", "--appendonly", "no", "--repl-diskless-sync-delay", "0"]
+NO_DISK = ["--save", "", "--appendonly", "no"]  # for anneal and Redis alike; a benchmark's own options come later
+REDIS = ["--bind", "127.0.0.1", *NO_DISK, "--repl-diskless-sync-delay", "0"]
 
 
 def redis_like(binary):
@@ -35,7 +36,7 @@ def anneal(binary):
     def command(port, folder, join):
         peers = ["--join", ",".join("127.0.0.1:%d" % (p + 1) for p in join), "--join-patience-ms", "0"] if join else []
         return [binary, "--port", str(port), "--bind", "127.0.0.1", "--threads", "1",
-                "--dir", folder, "--gossip-port", str(port + 1)] + peers + founds_at_once(binary)
+                "--dir", folder, "--gossip-port", str(port + 1)] + NO_DISK + peers + founds_at_once(binary)
     return command
 
 

@@ -12,7 +12,7 @@ from spread import in_turns, ratio
 
 sys.path.insert(0, os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "integration"))
 from certificates import Authority  # noqa: E402
-from servers import NEWER, Server, free_port, until  # noqa: E402
+from servers import NEWER, NO_DISK, Server, free_port, until  # noqa: E402
 from test_tls import Node, hello  # noqa: E402
 
 REDIS = NEWER["redis"] if os.path.exists(NEWER["redis"]) else "redis-server"
@@ -43,7 +43,7 @@ def compare(ca):
     redis = Server([REDIS, "--port", "0", "--tls-port", str(port), "--bind", "127.0.0.1", "--save", "",
                     *ca.server_options()], port, ca.folder)
     try:
-        with Node(ca, "--threads", "1") as node:
+        with Node(ca, "--threads", "1", *NO_DISK) as node:
             servers = (node.nodes[0].pid(), node.at["tls-port"]), (redis.pid(), port)
             for command, depth in ("set", 1), ("get", 1), ("set", 16), ("get", 16):
                 costs = {server: [] for server in servers}

@@ -25,6 +25,8 @@ os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull, 
 CLOCK = os.path.join(os.path.dirname(SERVER), "test", "integration", "clock.so")
 LOST_WRITES = 2  # the exit code of a node whose writes no peer has confirmed
 LEVEL_UNSEEN = {"--new-cluster-ms", "--join", "--logfile"}  # with these options, a node may not print its format level soon
+NO_DISK = ("--appendonly", "no", "--save", "")  # a node that runs from memory alone
+KEYED = ("--cluster-key-file", os.path.join(ROOT, "test/integration/cluster.key"))  # a cluster needs a key if its clients must log in
 LIFETIME_S = "600"  # whatever happens to the test
 
 
@@ -144,6 +146,7 @@ class Server:
     def __init__(self, command, port, directory):
         self.port = port
         self.dir = directory
+        self.password = command[command.index("--requirepass") + 1] if "--requirepass" in command else None
         self.log = open(os.path.join(directory, "log"), "ab")
         self.process = subprocess.Popen(["timeout", "-k", "5", LIFETIME_S] + command, stdout=self.log, stderr=self.log)
         self._wait()
@@ -163,6 +166,9 @@ class Server:
     def has_loaded(self):
         """What it had; it answers LOADING before."""
         with socket.create_connection(("127.0.0.1", self.port), 20 * PATIENCE) as s:
+            if self.password:
+                s.sendall(f'AUTH "{self.password}"\r\n'.encode())
+                s.recv(1000)
             s.sendall(b"PING\r\n")
             return not s.recv(100).startswith(b"-LOADING")
 
@@ -273,7 +279,7 @@ class Cluster:
         command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory,
                    "--enable-debug-command", "local", "--join-patience-ms", "0"]
         command += [] if "--join" in self.options else ["--join", join]  # a second one would replace it, with a warning
-        command += (["--new-cluster-ms", "0"] if knows_levels(binary) else []) + self.options + self.own.get(i, []) + list(options)
+        command += (["--new-cluster-ms", "0"] if knows_levels(binary) else []) + [*self.options, *self.own.get(i, []), *options]
         if self.memcached:
             command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be

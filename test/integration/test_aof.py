@@ -14,13 +14,13 @@ import pytest
 
 from connection import Connection, is_error
 from grammar import MAX, MIN, WAITS, Generator
-from servers import REDIS_PROGRAMS, ROOT, SERVER, Cluster, Server, agree, connected, free_port, freeze, until
+from servers import NO_DISK, REDIS_PROGRAMS, ROOT, SERVER, Cluster, Server, agree, connected, free_port, freeze, until
 from test_import import FAR_MS, LIBRARY, plain, run, status
 
 pytestmark = pytest.mark.long
 PROGRAMS = {"6.2": f"{ROOT}/build/conda/redis-6.2/bin/redis-server", **REDIS_PROGRAMS}
 PAST_MS = 1_600_000_000_000
-LOGS, NO_DISK = ("--appendonly", "yes"), ("--save", "")
+LOGS, SAVES = ("--appendonly", "yes"), ("--appendonly", "no")
 MANIFEST, BASE, INCREMENT = (f"appendonlydir/appendonly.aof.{name}" for name in ("manifest", "1.base.rdb", "1.incr.aof"))
 
 
@@ -177,7 +177,7 @@ def test_a_manifest_names_the_files_and_each_begins_in_database_0():
     ({"appendonly.aof": commands("set b 1"), MANIFEST: b"file appendonly.aof seq 1 type b\n"}, LOGS, "b", "manifest is loaded"),
     ({"appendonly.aof": b""}, LOGS, "", "dump.rdb is not loaded"),
     (aof(snapshot("a"), b""), LOGS, "a", "manifest is loaded"),
-    (aof(snapshot("a"), b""), (), "old", "manifest is not loaded: appendonly is no"),
+    (aof(snapshot("a"), b""), SAVES, "old", "manifest is not loaded: appendonly is no"),
     (aof(snapshot("a"), b""), (*LOGS, "--appendfilename", "x"), "old", "manifest is not loaded: appendfilename"),
     (aof(snapshot("a"), commands("set b 1", "del a")[:-1]), LOGS, "a b", "middle of a command: its last 19 bytes"),
     (aof(snapshot("a"), commands("set b 1", "multi", "del a")), LOGS, "a b", "middle of a transaction: its last 35 bytes"),
@@ -259,7 +259,7 @@ def test_an_expired_key_of_a_dump_is_not_revoked():
 @pytest.mark.parametrize("when", [pytest.param("during", marks=pytest.mark.hunt), "after"])
 @pytest.mark.parametrize("keeper", ["log", "save", "store", "peer"])
 def test_a_kill_during_the_load_or_after_it_loses_no_key(tmp_path, keeper, when):
-    options = {"log": LOGS, "save": ("--save", "3600 1"), "peer": NO_DISK,
+    options = {"log": LOGS, "save": SAVES, "peer": NO_DISK,
                "store": (*NO_DISK, "--object-store", f"file://{tmp_path}", "--segment-interval-ms", "60000")}[keeper]
     with Moved({"dump.rdb": snapshot(*map(str, range(50_000)))}, *options, nodes=1 + (keeper == "peer")) as cluster:
         for i in reversed(range(len(cluster.nodes))):
@@ -449,11 +449,7 @@ def test_an_aof_alone_needs_no_option_and_its_keys_outlast_a_restart():
         assert (keys(cluster.up()), status(cluster.clients[0])["unloaded"]) == ("b c", "none")
 
 
-def test_an_aof_that_an_earlier_release_has_ignored_stays_unloaded():
-    with Moved(aof(snapshot("a"), b"")) as cluster:
-        write(cluster.folder, {"node-id": b"0123456789abcdef\n"})
-        assert keys(cluster.up()) == ""
-        assert "an earlier start has seen it" in status(cluster.clients[0])["unloaded"]
-        cluster.nodes[0].stop()
-        (cluster.folder / "appendonly.aof.seen").unlink()
-        assert keys(cluster.up()) == "a"
+def test_appendonly_must_choose_between_a_dump_and_an_aof():
+    with Moved({"dump.rdb": snapshot("old"), **aof(snapshot("a"), b"")}) as cluster:
+        assert "appendonly yes" in cluster.refusal()
+        assert keys(cluster.up(*LOGS)) == "a"

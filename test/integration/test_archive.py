@@ -14,7 +14,7 @@ import time
 import pytest
 import redis
 
-from servers import SERVER, Cluster, Server, agree, connected, digest, free_port, freeze
+from servers import NO_DISK, SERVER, Cluster, Server, agree, connected, digest, free_port, freeze
 from stores import (SLOW_S, Refused, checkpointed, client_of, comes_back_from_the_store, connect, contents, fill, flushed, objects, on_directory, store_info, until,
                     wipe)
 
@@ -104,7 +104,7 @@ def test_one_machine_is_lost_with_its_peers_cut_off(store):
 
 @pytest.mark.long
 def test_a_new_region_starts_from_the_store_alone_and_catches_up(store):
-    with Cluster(3, *on_directory(store)) as cluster:
+    with Cluster(3, *NO_DISK, *on_directory(store)) as cluster:
         a, b = connect(cluster, 0), connect(cluster, 1)
         cluster.nodes[2].kill()
         wipe(cluster, 2)
@@ -304,7 +304,7 @@ def test_kill_9_under_load(store, policy, with_store):
     """With a log nothing that was acknowledged is lost, store or not. Without one nothing is lost that was older than INFO's
     object_store_behind_ms at any time, nor what was written an interval and a PUT ago. Each start without a log has an empty
     directory."""
-    options = (["--appendonly", "yes", "--appendfsync", policy] if policy else []) + (on_directory(store) if with_store else [])
+    options = (["--appendonly", "yes", "--appendfsync", policy] if policy else [*NO_DISK]) + (on_directory(store) if with_store else [])
     least_of_all = 0
     with Cluster(1, *options, "--auto-aof-rewrite-min-size", "1mb") as cluster:
         past = []

@@ -8,7 +8,7 @@ from groups import PATIENT, add, grouped, key_in, plan, settle
 from leaves import Leaf, connect, members
 from pymemcache.client.base import Client as Memcached
 from rest import Rest, serving
-from servers import agree, connected, freeze, until
+from servers import NO_DISK, agree, connected, freeze, until
 from test_health import expect
 from test_http import Web
 from test_ssd import EDGE, LOG, cool, nodes, ssd
@@ -82,7 +82,7 @@ def test_a_frozen_member_invalidates_before_it_has_caught_up():
         fills_go(far, home)
 
 
-@pytest.mark.parametrize("disk", [LOG, []], ids=["log", "empty"])
+@pytest.mark.parametrize("disk", [LOG, NO_DISK], ids=["log", "empty"])
 def test_a_rolling_restart_keeps_the_cache_warm(disk):
     with members(2, *RULE, *disk) as cluster:
         connected(cluster.clients)
@@ -151,7 +151,7 @@ def test_a_migration_keeps_the_cache_warm():
 
 
 def test_an_empty_member_of_a_group_that_serves_before_its_initial_sync_deletes_nothing():
-    with grouped("aa", *RULE, "--threads", "1") as (cluster, clients):
+    with grouped("aa", *RULE, *NO_DISK, "--threads", "1") as (cluster, clients):
         cluster.nodes[1].kill()
         fill(clients[0])
         gossip(clients[0], "PAUSE")

@@ -93,7 +93,7 @@ def test_the_check_opens_no_socket_and_writes_nothing(tmp_path, store):
 
 def test_the_check_works_beside_the_running_node(tmp_path):
     with running(tmp_path, "") as (server, file):
-        done = run(file, f"--port={server.port}", f"--dir={tmp_path}", "--check-config")
+        done = run(file, f"--port={server.port}", f"--dir={tmp_path}", "--shards=2", "--check-config")
         assert (done.returncode, done.stderr) == (0, "")
 
 

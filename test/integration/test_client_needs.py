@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from connection import Connection, Error
-from servers import Cluster, agree, connected, until
+from servers import NO_DISK, Cluster, agree, connected, until
 
 pytestmark = pytest.mark.long
 DECIDED = ["--voters", "1", "--decided-keys", "decided", "--decided-timeout-ms", "60000"]
@@ -129,7 +129,7 @@ def test_a_write_pause_holds_what_redis_holds():
 
 def test_a_small_hash_keeps_its_order_on_peers_and_after_a_restart():
     fields = [f"field{i * 7 % 20}" for i in range(20)]
-    with Cluster(2, "--shards", "4") as cluster:
+    with Cluster(2, *NO_DISK, "--shards", "4") as cluster:
         a, b = clients = clients_of(cluster)
         connected(clients)
         a.hset("h", mapping=dict.fromkeys(fields[:15], 1))

@@ -12,7 +12,7 @@ import time
 import pytest
 import redis
 
-from servers import PORT_DICE, Cluster, agree, connected, free_port, freeze, is_free, until
+from servers import NO_DISK, PORT_DICE, Cluster, agree, connected, free_port, freeze, is_free, until
 
 
 def clients(cluster):
@@ -193,7 +193,7 @@ def test_hostile_bytes_on_the_gossip_port(three):
 
 @pytest.mark.long
 def test_killed_nodes_come_back_and_new_ones_join():
-    with Cluster(3) as cluster:
+    with Cluster(3, *NO_DISK) as cluster:
         cs = clients(cluster)
         connected(cs)
         with cs[0].pipeline(transaction=False) as p:
@@ -246,7 +246,7 @@ def test_a_node_that_was_away_ends_with_the_same_state():
 
 
 def test_leaving_is_known_at_once():
-    with Cluster(3) as cluster:
+    with Cluster(3, *NO_DISK) as cluster:
         cs = clients(cluster)
         connected(cs)
         cs[2].set("last", "words")

@@ -43,7 +43,8 @@ def running(folder, text, *options, environment=()):
 
 
 def log_of(server):
-    return ''.join(open(os.path.join(server.dir, name)).read() for name in sorted(os.listdir(server.dir)) if 'log' in name)
+    names = [name for name in sorted(os.listdir(server.dir)) if 'log' in name and 'anneal-log' not in name]
+    return ''.join(open(os.path.join(server.dir, name)).read() for name in names)
 
 
 def client(server, password=None):

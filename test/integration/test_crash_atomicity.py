@@ -58,7 +58,7 @@ def jobs_in(folder):
 
 
 def test_a_checkpoint_has_each_job_once():
-    with Cluster(1, "--threads", "4", "--save", "3600 1") as cluster:
+    with Cluster(1, "--threads", "4", "--appendonly", "no") as cluster:
         with moving_jobs(cluster):
             for _ in range(15):
                 connect(cluster, 0).save()

@@ -11,7 +11,7 @@ import redis
 
 from certificates import Authority
 from leaves import Leaf, connect
-from servers import CLOCK, PATIENCE, SERVER, Server, free_port, until
+from servers import CLOCK, NO_DISK, PATIENCE, SERVER, Server, free_port, until
 
 
 class Site(contextlib.ExitStack):
@@ -128,7 +128,7 @@ def test_a_name_that_hangs_delays_no_other(site):
 
 def test_a_node_whose_lookups_fail_does_not_stop_as_the_last_one(site):
     site.answers("nodes.test", "fail")
-    node = site.node("--join", "nodes.test", "--join-patience-ms", 0, "--shutdown-timeout", 0)
+    node = site.node("--join", "nodes.test", "--join-patience-ms", 0, "--shutdown-timeout", 0, *NO_DISK)
     until(lambda: "has failed" in node.output())
     serves(node).set("key", "value")
     assert node.stop() == 2 and "writes are lost" in node.output()

@@ -6,7 +6,7 @@ import socket
 import pytest
 import redis
 from groups import grouped, key_in
-from servers import SERVER, Cluster, Server, agree, connected, free_port, hosts_are_private, until
+from servers import NO_DISK, SERVER, Cluster, Server, agree, connected, free_port, hosts_are_private, until
 from slow_links import linked
 from test_http import Web, get, state
 from voters import PATIENT, client, node_of, retried, settled
@@ -80,7 +80,7 @@ def test_locks_and_queues_show_everywhere_until_their_lines_decide_them():
 
 
 def test_data_from_redis_survive_a_restart_with_the_line():
-    with Cluster(1, redis=True) as cluster:
+    with Cluster(1, *NO_DISK, redis=True) as cluster:
         c, source = client(cluster, 0), redis.Redis(port=cluster.redis.port)
         source.config_set("repl-diskless-sync-delay", 0)
         source.set("k", "v")

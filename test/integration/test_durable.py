@@ -12,7 +12,7 @@ import time
 
 import pytest
 import redis
-from servers import SERVER, Cluster, Server, agree, connected, digest, free_port, freeze, until
+from servers import NO_DISK, SERVER, Cluster, Server, agree, connected, digest, free_port, freeze, until
 from test_inspect import inspect
 
 LOG = ["--appendonly", "yes"]
@@ -252,7 +252,7 @@ def test_checkpoints_replace_logs():
 
 
 def test_save_and_its_kin():
-    with Cluster(1) as cluster:  # without a log
+    with Cluster(1, *NO_DISK) as cluster:
         a = connect(cluster, 0)
         fill(a, 50)
         began = int(time.time())
@@ -280,7 +280,7 @@ def test_save_and_its_kin():
 
 
 def test_the_option_save_writes_checkpoints():
-    with Cluster(1, "--save", "3600", "1") as cluster:
+    with Cluster(1, "--appendonly", "no", "--save", "3600", "1") as cluster:
         a = connect(cluster, 0)
         a.mset({"a": 1, "b": 2, "c": 3})
         a.config_set("save", "1 3")

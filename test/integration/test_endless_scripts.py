@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from differential import Connection
-from servers import Cluster, free_port, until
+from servers import NO_DISK, Cluster, free_port, until
 
 READS = "redis.call('EXISTS', KEYS[1]) while ARGV[1] do end"
 WRITES = "redis.call('SET', KEYS[1], ARGV[1] or 'whole') while ARGV[1] do end"
@@ -81,7 +81,7 @@ def test_no_client_makes_the_thread_wait(script, in_transaction):
 
 
 def test_the_temporary_log_of_a_checkpoint_stays_short_and_the_checkpoint_ends_later():
-    with Cluster(1, *OPTIONS, "--auto-aof-rewrite-min-size", "100kb") as cluster, begin(cluster.ports[0], READS):
+    with Cluster(1, *OPTIONS, *NO_DISK, "--auto-aof-rewrite-min-size", "100kb") as cluster, begin(cluster.ports[0], READS):
         client = redis.Redis(port=cluster.ports[0], socket_timeout=30)
         sizes = [0]
 

@@ -10,7 +10,7 @@ import urllib.request
 import pytest
 import redis
 
-from servers import SERVER, Cluster, Server, connected, free_port, freeze, until
+from servers import NO_DISK, SERVER, Cluster, Server, connected, free_port, freeze, until
 
 
 def client(cluster, i):
@@ -23,7 +23,7 @@ def nodes(c):
 
 @pytest.mark.long
 def test_killed_nodes_without_a_disk_are_forgotten_once_replaced():
-    with Cluster(3, "--retire-after-ms", "100") as cluster:
+    with Cluster(3, *NO_DISK, "--retire-after-ms", "100") as cluster:
         clients = [client(cluster, i) for i in range(3)]
         for i in range(3):
             connected(clients)

@@ -50,20 +50,18 @@ def file_with(folder, name, text):
     return folder / name
 
 
-@pytest.mark.parametrize("name, text, saves", [
-    ("redis.conf", "timeout 5", True), ("valkey/6379.conf", "", True), ("a.conf", "hz 10", True), ("a.conf", "dbfilename a.rdb", True),
-    ("redis.conf", 'save ""', False), ("anneal.conf", "maxmemory 1gb\nappendonly no", False)])
-def test_a_file_of_redis_saves_unless_it_says_otherwise(tmp_path, name, text, saves):
-    file = file_with(tmp_path, name, text)
-    with running(tmp_path, file) as (node, ask):
-        assert ask("set k v") == "OK" and ask("config rewrite") == "OK"
-        assert (f"'save {SAVE}' applies" in node.output()) == (SAVE in file.read_text()) == saves
+@pytest.mark.parametrize("text, save, value", [("", "", "v"), ("appendonly no", SAVE, "v"), ('appendonly no\nsave ""', "", None)])
+def test_a_file_keeps_the_keys_unless_it_turns_off_both_ways(tmp_path, text, save, value):
+    file = file_with(tmp_path, "redis.conf", text)
     with running(tmp_path, file) as (_, ask):
-        assert (ask("get k"), ask("config get save")[1]) == (("v", SAVE) if saves else (None, ""))
+        assert ask("set k v") == "OK" and ask("config rewrite") == "OK"
+    with running(tmp_path, file) as (_, ask):
+        assert (ask("get k"), ask("config get save")[1]) == (value, save)
 
 
 def test_a_node_goes_on_saving_when_the_dump_is_removed(tmp_path, monkeypatch):
     (tmp_path / "dump.rdb").write_bytes(DUMP)
+    monkeypatch.setenv("ANNEAL_APPENDONLY", "no")
     for count in 2, 3, 4:
         with running(tmp_path) as (_, ask):
             assert ask("incr old") == count
@@ -86,7 +84,7 @@ def fail_checkpoint(node, ask):
 
 
 def test_a_failed_checkpoint_stops_writes_and_delays_the_exit(tmp_path):
-    with running(tmp_path, file_with(tmp_path, "redis.conf", "")) as (node, ask):
+    with running(tmp_path, file_with(tmp_path, "redis.conf", "appendonly no")) as (node, ask):
         fail_checkpoint(node, ask)
         assert "MISCONF" in ask("set k 1") and "MISCONF" in ask("""eval "redis.call('set', 'k', 1)" 0""") and ask("get k") is None
         limit_files(node, resource.RLIM_INFINITY)
@@ -105,7 +103,7 @@ def test_a_failed_checkpoint_stops_writes_and_delays_the_exit(tmp_path):
 
 @pytest.mark.parametrize("line", ["shutdown", "shutdown force", "shutdown nosave"])
 def test_an_operator_can_stop_a_node_that_cannot_save(tmp_path, line):
-    with running(tmp_path, file_with(tmp_path, "redis.conf", "")) as (node, ask):
+    with running(tmp_path, file_with(tmp_path, "redis.conf", "appendonly no")) as (node, ask):
         fail_checkpoint(node, ask)
         with pytest.raises(redis.ConnectionError):
             ask(line)
@@ -115,17 +113,8 @@ def test_an_operator_can_stop_a_node_that_cannot_save(tmp_path, line):
         assert (node.process.wait(60) == 0) == ("nosave" in line)
 
 
-def test_a_stray_option_neither_stops_writes_nor_delays_the_exit(tmp_path):
-    for options in ["--hz", 10], []:
-        with running(tmp_path, *options) as (node, ask):
-            fail_checkpoint(node, ask)
-            assert ask("set k 1") == "OK"
-            os.kill(node.pid(), signal.SIGTERM)
-            assert node.process.wait(60) == 1
-
-
 def test_a_full_disk_does_not_delay_the_exit_if_the_store_has_the_data(tmp_path):
-    options = file_with(tmp_path, "redis.conf", ""), "--object-store", f"file://{tmp_path}/store"
+    options = file_with(tmp_path, "redis.conf", "appendonly no"), "--object-store", f"file://{tmp_path}/store"
     (tmp_path / "store").mkdir()
     with running(tmp_path, *options) as (node, ask):
         (tmp_path / "anneal-checkpoint.tmp").mkdir()

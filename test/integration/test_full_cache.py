@@ -14,7 +14,7 @@ import urllib.request
 import pytest
 import redis
 
-from servers import PATIENCE, Cluster, agree, connected, free_port, freeze, keys_in_memory, until
+from servers import NO_DISK, PATIENCE, Cluster, agree, connected, free_port, freeze, keys_in_memory, until
 
 MB = 1 << 20
 LARGE = 0
@@ -28,7 +28,7 @@ class Cache(Cluster):
 
     def __init__(self, *limits, options=()):
         self.limits, self.http, self.starts = list(limits), [free_port() for _ in limits], 0
-        super().__init__(len(limits), "--shards", "4", "--threads", "1", "--evicted-reads-ms", str(PATIENT_MS), *options)
+        super().__init__(len(limits), *NO_DISK, "--shards", "4", "--threads", "1", "--evicted-reads-ms", str(PATIENT_MS), *options)
         self.clients = [self.client(i) for i in range(len(limits))]
 
     def __enter__(self):
@@ -620,7 +620,7 @@ def test_a_write_that_meets_the_eviction_of_its_key_leaves_no_part(expires):
 
 
 def test_keys_whose_only_value_was_lost_are_counted_and_can_be_written_again():
-    with Cache(LARGE, MB) as cache:
+    with Cache(LARGE, MB, options=NO_DISK) as cache:
         large, small = cache.clients
         store_pages(large, range(10))
         agree(cache.clients)
@@ -667,7 +667,7 @@ LOST = "values that only this node had are lost"
 
 @pytest.mark.parametrize("room", [LARGE, 100 * MB])
 def test_a_node_that_stops_hands_over_the_values_that_only_it_has(room):
-    with Cache(LARGE, MB) as cache:
+    with Cache(LARGE, MB, options=NO_DISK) as cache:
         large, small = cache.clients
         store_pages(large, PAGES)
         agree(cache.clients)
@@ -690,7 +690,7 @@ def test_a_node_leaves_only_when_a_peer_with_room_has_its_values(room):
 
 
 def test_a_node_that_stops_logs_how_many_values_no_peer_has_room_for():
-    with Cache(LARGE, MB) as cache:
+    with Cache(LARGE, MB, options=NO_DISK) as cache:
         large, small = cache.clients
         store_pages(large, PAGES)
         agree(cache.clients)

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor, wait
 import pytest
 import redis
 from groups import client, grouped, key_in, plan, settle
-from servers import freeze, until
+from servers import NO_DISK, freeze, until
 
 long = pytest.mark.long
 NUMBERS = itertools.count()
@@ -204,7 +204,7 @@ def test_a_write_or_logout_on_a_peer_meanwhile_counts(cluster, command, reply, m
 
 @long
 def test_a_cache_that_has_never_evicted_makes_room_for_a_large_key():
-    with grouped("ab") as (_, (source, target)):
+    with grouped("ab", *NO_DISK) as (_, (source, target)):
         a, b = keys(groups=2)
         source.sadd(a, *range(30000))
         for n in range(1000):

@@ -6,10 +6,10 @@ import subprocess
 import pytest
 import redis
 from groups import PATIENT, grouped, key_in, overview, plan, serve, settle, slots
-from servers import until
+from servers import NO_DISK, until
 from test_groups_moves import own_keys
 
-SAVE = ["--save", "3600 1"]
+SAVE = ["--appendonly", "no", "--save", "3600 1"]
 LOG = ["--appendonly", "yes"]
 KEYS = [key_in(0, 2, f"k{n}:") for n in range(300)]
 
@@ -62,7 +62,7 @@ def test_a_plan_that_moves_saved_keys_to_a_group_that_saves_nothing_is_refused(r
     def is_refused():
         return "only in memory" in str(a.execute_command("ANNEAL", "DRAIN", "a", "PREVIEW"))
 
-    with grouped("ab", own={0: SAVE}) as (cluster, clients):
+    with grouped("ab", own={0: SAVE, 1: NO_DISK}) as (cluster, clients):
         a, b = clients
         a.set(KEYS[0], "v")
         until(is_refused)

@@ -75,7 +75,7 @@ def test_the_copies_of_a_cancelled_migration_stay_deleted():
 
 
 def test_a_failing_log_refuses_no_write_and_a_checkpoint_ends_the_log():
-    with grouped("ab", *SAVE) as (cluster, clients):
+    with grouped("ab", *SAVE, "--stop-writes-on-bgsave-error", "no") as (cluster, clients):
         a, b = clients
         fill(clients)
         obstacle = pathlib.Path(cluster.nodes[1].dir) / "anneal-log.tmp"

@@ -12,7 +12,7 @@ import pytest
 import redis
 
 from certificates import Authority
-from servers import NEWER, REDIS_PROGRAMS, SERVER, Cluster, Server, agree, connected, free_port, until
+from servers import NEWER, NO_DISK, REDIS_PROGRAMS, SERVER, Cluster, Server, agree, connected, free_port, until
 
 PROGRAMS = {**REDIS_PROGRAMS, **NEWER}
 LIBRARY = "#!lua name={0}\nredis.register_function('{0}', function() return 7 end)"
@@ -155,7 +155,7 @@ def test_a_restored_hash_whose_fields_have_all_expired_is_absent(tmp_path):
 
 
 def test_a_file_is_loaded_once(saved):
-    with Cluster(1, "--save", "") as cluster:
+    with Cluster(1, *NO_DISK) as cluster:
         give_file(cluster, saved[0])
         cluster.start(0)
         assert content(cluster.ports[0]) == saved[1]

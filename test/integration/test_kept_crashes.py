@@ -50,5 +50,5 @@ def test_a_peer_still_waits_for_an_interrupted_load(commit):
 
 @each_release
 def test_a_peer_gets_all_keys_of_a_resumed_load(commit):
-    with opened(commit, "awaited-load", "disk", at=IN_GRACE_PERIOD[commit]) as (_, (_, peer)):
+    with opened(commit, "awaited-load", "disk", "--join-patience-ms", "60000", at=IN_GRACE_PERIOD[commit]) as (_, (_, peer)):
         assert peer.mget(LOADED) == [b"1"] * len(LOADED)

@@ -78,7 +78,7 @@ def test_a_key_that_differs_and_a_logout_with_its_user(three):
     shop = client(cluster, 1, username="shop", password="pw")
     assert shop.set("sess:1", "anna") and shop.delete("sess:1")
     assert re.search(r"final-deletes \(del, by the user shop\)\. It is revoked until", report(a, "sess:1")[0])
-    assert own(shop, "sess:1")["rules"] == "merged,final-deletes:600"
+    assert own(shop, "sess:1")["rules"] == "merged,final-deletes:600,ask-peers"
     with pytest.raises(redis.exceptions.NoPermissionError):
         report(shop, "orders:1")
     a.set("cart:2", 1)

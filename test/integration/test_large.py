@@ -5,7 +5,7 @@ import threading
 import pytest
 import redis
 
-from servers import Cluster, agree, connected, until
+from servers import NO_DISK, Cluster, agree, connected, until
 
 MANY = 12000  # one step takes up to 8,192 elements
 FILL = {"set": "redis.call('SADD', KEYS[1], ARGV[2] .. i)", "hash": "redis.call('HSET', KEYS[1], ARGV[2] .. i, i)",
@@ -160,7 +160,7 @@ def test_flushes_and_expiries_remove_large_counters(pair):
 
 
 def test_a_full_node_evicts_one_large_collection_and_not_all_other_keys():
-    with Cluster(1, "--maxmemory-policy", "volatile-lru") as cluster:
+    with Cluster(1, *NO_DISK, "--maxmemory-policy", "volatile-lru") as cluster:
         c, = connect(cluster)
         fill(c, "hash", "large")
         c.expire("large", 1000)

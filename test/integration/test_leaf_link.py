@@ -14,7 +14,7 @@ import redis
 
 from certificates import Authority
 from leaves import Leaf, Wire, connect, members, wired
-from servers import CLOCK, PATIENCE, SERVER, connected, free_port, hosts_are_private, until, with_hosts
+from servers import CLOCK, NO_DISK, PATIENCE, SERVER, connected, free_port, hosts_are_private, until, with_hosts
 
 pytestmark = pytest.mark.long
 EDGE = "ACL SETUSER edge reset on >secret ~page:* +get +set +anneal|leaf"
@@ -184,7 +184,7 @@ def test_acl_load_on_another_member_ends_the_connection(tmp_path):
 
 
 def test_a_member_that_loads_its_users_revokes_nothing():
-    with members(1, "--acl-replicate", "yes") as cluster, socket.create_server(("127.0.0.1", 0)) as mute_peer:
+    with members(1, *NO_DISK, "--acl-replicate", "yes") as cluster, socket.create_server(("127.0.0.1", 0)) as mute_peer:
         cluster.clients[0].execute_command(EDGE)
         with Leaf(cluster.ports, **LOGIN) as leaf, Leaf(cluster.ports) as open_leaf:
             cluster.nodes[0].kill()

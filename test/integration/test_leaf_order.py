@@ -10,7 +10,7 @@ import redis
 import leaves
 from groups import grouped, key_in
 from leaves import Leaf, Wire, connect
-from servers import PATIENCE, agree, connected, until
+from servers import NO_DISK, PATIENCE, agree, connected, until
 
 pytestmark = pytest.mark.long
 BEHIND = "lacks writes that this leaf has seen"
@@ -124,7 +124,7 @@ def test_a_logout_holds_although_its_member_restarts_without_it(may_write):
 
 
 def test_a_lost_logout_holds_for_a_value_on_the_ssd(tmp_path):
-    with members(1, "--maxmemory", "64mb", "--ssd-dir", str(tmp_path), "--ssd-max-size", "64mb") as cluster:
+    with members(1, *NO_DISK, "--maxmemory", "64mb", "--ssd-dir", str(tmp_path), "--ssd-max-size", "64mb") as cluster:
         a, old = cluster.clients[0], b"old" * 500
         a.mset({"session": old, "page": old, "same": old})
         a.save()
@@ -180,7 +180,7 @@ def test_an_evicted_key_does_not_come_back_in_part_on_another_member():
 
 
 def test_lost_expiries_are_repeated_although_a_third_member_stays_down():
-    with members(3, "--gossip-replaced-ms", "1000") as cluster, moving(cluster.ports[0]) as (leaf, move):
+    with members(3, *NO_DISK, "--gossip-replaced-ms", "1000") as cluster, moving(cluster.ports[0]) as (leaf, move):
         (a, b, _), c = cluster.clients, leaf.client
         a.pipeline().hset("hash", "f", 1).expire("hash", 600).execute()
         for key in "string", "shortened", "ended", "page", "logout":

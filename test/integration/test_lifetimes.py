@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from differential import Connection
-from servers import Cluster, agree, connected, freeze, until
+from servers import NO_DISK, Cluster, agree, connected, freeze, until
 
 VALUE = b"x" * 200
 HOUR = 3600
@@ -236,7 +236,7 @@ def test_held_keys_keep_a_budget_while_a_member_is_down():
 
 @pytest.mark.long
 def test_a_node_that_is_partitioned_drops_nothing_until_it_is_full():
-    with nodes(3, "--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru") as cluster:
+    with nodes(3, *NO_DISK, "--maxmemory", "8mb", "--maxmemory-policy", "volatile-lru") as cluster:
         a, b, c = cluster.clients
         with cut_off(cluster, 2):
             fill(c, 10000, px=300)

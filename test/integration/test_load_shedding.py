@@ -4,7 +4,7 @@ import signal
 
 import pytest
 
-from servers import Cluster, agree, connected, freeze, until
+from servers import NO_DISK, Cluster, agree, connected, freeze, until
 from stores import Refused, connect, flushed, on_directory
 from test_ssd import add_node
 from test_store_memory import LOG, MB, OPTIONS, assert_within_bound, restarted, restored
@@ -36,7 +36,7 @@ def assert_has_whole_short_keys(client):
 
 @pytest.mark.parametrize("source", ["log", "store"])
 def test_a_lone_node_loads_more_keys_than_it_can_name_and_keeps_whole_ones(tmp_path, source):
-    with Cluster(1, *OPTIONS, *(LOG if source == "log" else on_directory(tmp_path))) as cluster:
+    with Cluster(1, *OPTIONS, *(LOG if source == "log" else [*NO_DISK, *on_directory(tmp_path)])) as cluster:
         client = connect(cluster, 0)
         for n in range(20):
             client.execute_command("REVOKE", f"session:{n}", "EX", 3600)

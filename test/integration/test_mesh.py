@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 import redis
-from servers import SERVER, Cluster, connected, digest, free_port, until
+from servers import NO_DISK, SERVER, Cluster, connected, digest, free_port, until
 from voters import voting
 
 PATIENT = ("--join-patience-ms", "60000")
@@ -51,7 +51,7 @@ def refusal(*options):
 
 @pytest.mark.long
 def test_nodes_find_their_group_through_another_and_an_address_changes_its_group():
-    with Cluster(4, own=groups(*"aabb")) as c:
+    with Cluster(4, *NO_DISK, own=groups(*"aabb")) as c:
         all_meet(c, "aabb")
         for i in 2, 3:
             assert c.nodes[i].stop() == 0
@@ -127,7 +127,7 @@ def test_new_keys_and_leaving_reach_the_mesh(tmp_path):
     file = tmp_path / "key"
     file.write_text("1" * 64 + "\n")
     file.chmod(0o600)
-    with Cluster(2, "--cluster-key-file", str(file), own=groups(*"ab")) as c:
+    with Cluster(2, "--cluster-key-file", str(file), *NO_DISK, own=groups(*"ab")) as c:
         all_meet(c, "ab")
         take("1", "2")
         take("2", "1")

@@ -11,7 +11,7 @@ from certificates import Authority
 from connection import Connection
 from groups import grouped, key_in
 from leaves import Leaf, members, wired
-from servers import connected, free_port, freeze, until
+from servers import KEYED, connected, free_port, freeze, until
 
 ASKS = "--ask-peers", "s 60000"
 KEYS = [b"s%d" % i for i in range(8)]
@@ -33,7 +33,7 @@ def asked(client):
 @pytest.fixture(scope="module")
 def pair(tmp_path_factory):
     ca, port = Authority(tmp_path_factory.mktemp("certificates")), free_port()
-    with members(2, *ASKS, memcached=True, own={0: ["--tls-port", str(port), *ca.server_options()]}) as cluster:
+    with members(2, *ASKS, *KEYED, memcached=True, own={0: ["--tls-port", str(port), *ca.server_options()]}) as cluster:
         cluster.ca, cluster.at = ca, {"resp": cluster.ports[0], "tls": port, "memcached": cluster.memcached[0]}
         yield cluster
 

@@ -7,7 +7,7 @@ import time
 import pytest
 from certificates import Authority
 from groups import grouped, key_in, plan, settle
-from servers import free_port, until
+from servers import KEYED, free_port, until
 from voters import leader_of, retried, voting
 
 pytestmark = pytest.mark.long
@@ -113,7 +113,7 @@ def test_a_client_that_leaves_is_forgotten():
 
 def test_a_client_with_tls_sends_on_while_it_is_paused(tmp_path):
     ca, port = Authority(tmp_path), free_port()
-    with groups(own={0: [*ca.server_options(), "--tls-port", str(port)]}):
+    with groups(own={0: [*ca.server_options(), "--tls-port", str(port), *KEYED], 1: KEYED}):
         with paused(port, wrap=lambda s: ca.context().wrap_socket(s, server_hostname="127.0.0.1")) as (s, replies):
             s.sendall(b"STRLEN a\r\n" * 20000)
             read_rounds(replies)

@@ -60,8 +60,8 @@ def test_debians_redis_conf_starts_the_server(tmp_path):
         assert len(warnings) == 3 and f", hz ({line})," in warnings[0]
         assert "'replica-read-only' has no effect: every node takes writes" in warnings[1]
         assert "'client-output-buffer-limit replica' has no effect: gossip-log-bytes" in warnings[2]
-        before = re.sub(r'(?m)^(append\w+name) "(.*)"', r"\1 \2", file.read_text()) + "save 3600 1 300 100 60 10000\n"
-        assert c.config_rewrite()
+        before = re.sub(r'(?m)^(append\w+name) "(.*)"', r"\1 \2", file.read_text())
+        assert c.config_get("save") == {"save": "3600 1 300 100 60 10000"} and c.config_rewrite()
         assert file.read_text() == before.replace("min-size 64mb", "min-size 67108864").replace("pubsub 32mb 8mb 60", "pubsub 33554432 8388608 60")
     finally:
         end(pidfile)

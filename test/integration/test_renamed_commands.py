@@ -4,7 +4,7 @@ import subprocess
 
 import pytest
 from groups import key_in, serve
-from servers import SERVER, Cluster, until
+from servers import NO_DISK, SERVER, Cluster, until
 from test_from_redis import file_with, running, talker
 from voters import voting
 
@@ -37,7 +37,7 @@ def test_clients_see_what_they_see_of_redis(tmp_path):
 def test_new_names_and_passwords_stay_secret_and_survive_a_rewrite(tmp_path):
     file = file_with(tmp_path, "a.conf", "slowlog-log-slower-than 0")
     for options in OPTIONS, OPTIONS, []:
-        with running(tmp_path, file, *options) as (node, ask):
+        with running(tmp_path, file, *options, *NO_DISK) as (node, ask):
             seen = [ask(line) for line in (f"{CONFIG} set masterauth hunter2", "config set requirepass hunter2", f"{CONFIG} get *",
                                            f"{CONFIG} help", 'eval "redis.pcall(unpack(ARGV))" 0 config set requirepass hunter2',
                                            "command", "info everything", "slowlog get -1")]

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from servers import SERVER, Cluster, agree, connected, until
+from servers import NO_DISK, SERVER, Cluster, agree, connected, until
 from stores import checkpointed, connect, flushed, on_directory
 
 SOON = ("--retire-after-ms", "1")
@@ -73,7 +73,7 @@ def test_values_of_retired_starts_stay_what_they_were():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("options", [("--appendonly", "yes"), ("--save", "3600 1")])
+@pytest.mark.parametrize("options", [("--appendonly", "yes"), ("--appendonly", "no")])
 def test_a_backup_from_before_a_step_brings_nothing_back(options, tmp_path):
     with Cluster(2, *options, *SOON) as cluster:
         directory = Path(cluster.dir, "n1")
@@ -118,7 +118,7 @@ def test_clients_that_watch_a_counter_notice_no_step():
 
 @pytest.mark.long
 def test_a_checkpoint_that_an_operator_made_is_not_replaced_unasked():
-    with Cluster(2, *SOON) as cluster:
+    with Cluster(2, *NO_DISK, *SOON) as cluster:
         first = connect(cluster, 0)
         first.save()
         for _ in range(4):
@@ -133,7 +133,7 @@ def test_a_checkpoint_that_an_operator_made_is_not_replaced_unasked():
 @pytest.mark.long
 def test_an_object_store_has_what_was_retired(tmp_path):
     store = tmp_path / "store"
-    with Cluster(1, *on_directory(store), *SOON) as cluster:
+    with Cluster(1, *NO_DISK, *on_directory(store), *SOON) as cluster:
         fill(connect(cluster, 0))
         restart_and_count(cluster, 0, 4)
         client = connect(cluster, 0)

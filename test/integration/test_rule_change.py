@@ -141,7 +141,7 @@ def test_a_full_group_leaves_the_keys_at_the_voters():
         assert clients[1].keys() == JOBS[:1]
 
 
-@pytest.mark.parametrize("durability", [["--save", "3600 1"], ["--appendonly", "yes"]])
+@pytest.mark.parametrize("durability", [["--appendonly", "no"], ["--appendonly", "yes"]])
 def test_a_crash_after_a_change_neither_loses_nor_revives_keys(durability):
     with voting(2, 1, "--groups", "2", *durability, rule=LOCKS, groups="ab") as (cluster, clients):
         retried(clients[0].mset, dict.fromkeys(JOBS, "old"))

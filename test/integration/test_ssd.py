@@ -12,7 +12,7 @@ import redis
 
 import groups
 import stores
-from servers import SERVER, Cluster, Server, connected, free_port, hosts_are_private, keys_in_memory, until
+from servers import NO_DISK, SERVER, Cluster, Server, connected, free_port, hosts_are_private, keys_in_memory, until
 
 MB = 1 << 20
 MEMORY = 2 * MB
@@ -306,7 +306,7 @@ def test_full_files_drop_only_keys_with_an_expiry_if_the_policy_says_so(tmp_path
 # ---------------------------------------------------------------------------- restarts
 
 def test_files_stay_until_the_last_checkpoint_does_not_need_them(tmp_path):
-    with nodes(ssd(tmp_path), options=["--save", "3600 1"]) as (cluster, c):
+    with nodes(ssd(tmp_path), options=["--appendonly", "no", "--save", "3600 1"]) as (cluster, c):
         values = pages(SOME)
         write(c, values)
         c.save()
@@ -343,7 +343,7 @@ def test_a_node_with_a_log_has_all_keys_after_a_restart(tmp_path, ending):
 @pytest.mark.long
 @pytest.mark.parametrize("source", ["log", "store"])
 def test_hot_and_cold_strings_that_were_appended_to_come_back_whole(tmp_path, source):
-    options = LOG if source == "log" else stores.on_directory(tmp_path / "store")
+    options = LOG if source == "log" else [*NO_DISK, *stores.on_directory(tmp_path / "store")]
     with nodes(ssd(tmp_path / "ssd"), options=options) as (cluster, a):
         hot, values = write(a, pages(16, "hot")), {}
         for n in range(30):
@@ -362,7 +362,7 @@ def test_hot_and_cold_strings_that_were_appended_to_come_back_whole(tmp_path, so
 
 
 def test_a_node_without_a_log_has_all_keys_after_a_stop_and_none_after_a_crash(tmp_path):
-    with nodes(ssd(tmp_path)) as (cluster, a):
+    with nodes(ssd(tmp_path), options=NO_DISK) as (cluster, a):
         values = change(a, write(a, pages(SOME)))
         assert cluster.nodes[0].stop() == 0
         assert "ssd-dir" in refused(cluster)
@@ -376,7 +376,7 @@ def test_a_node_without_a_log_has_all_keys_after_a_stop_and_none_after_a_crash(t
 
 @pytest.mark.long
 def test_a_crashed_node_fetches_only_the_values_that_its_files_lack(tmp_path):
-    with nodes(ssd(tmp_path), []) as (cluster, a, b):
+    with nodes(ssd(tmp_path), [], options=NO_DISK) as (cluster, a, b):
         values = write(a, pages(MANY))
         cool(a)
         until(lambda: size_of(tmp_path) >= number(a, "ssd_moved_bytes") and b.dbsize() == MANY)
@@ -486,7 +486,7 @@ def test_a_full_disk_loses_nothing_and_is_used_again_when_it_has_room(tmp_path):
     script = 'mount -t tmpfs -o size=8m none "$0" && exec "$@"'
     program.write_text(f"""#!/bin/sh\nexec unshare -rm sh -c '{script}' "{folder}" "{SERVER}" "$@"\n""")
     program.chmod(0o700)
-    with nodes([]) as (cluster, _):
+    with nodes(NO_DISK) as (cluster, _):
         cluster.nodes[0].stop()
         cluster.start(0, *ssd(folder), binary=str(program))
         a = stores.connect(cluster, 0)

@@ -5,7 +5,7 @@ import pytest
 import redis
 
 import stores
-from servers import until
+from servers import NO_DISK, until
 from test_ssd import LOG, ask, nodes, restored, saved, started
 
 DATABASES, KEYS = (0, 1), 40
@@ -67,7 +67,8 @@ def test_a_node_shows_the_same_after_each_start(tmp_path, source, seed):
         return ["--maxmemory", memory, "--ssd-dir", str(tmp_path / folder), "--ssd-max-size", "64mb"]
 
     r = random.Random(seed)
-    with nodes(options("64mb", "ssd"), options=LOG if source == "log" else stores.on_directory(tmp_path / "store")) as (cluster, a):
+    kept = LOG if source == "log" else [*NO_DISK, *stores.on_directory(tmp_path / "store")]
+    with nodes(options("64mb", "ssd"), options=kept) as (cluster, a):
         for start in range(4):
             a.config_set("maxmemory", r.choice(("64mb", "1mb")))
             play(a, r, 4000)

@@ -4,13 +4,13 @@ import threading
 
 import pytest
 import redis
-from servers import Cluster, until
+from servers import NO_DISK, Cluster, until
 from slow_links import Links, spawn
 from stores import connect, flushed, on_directory, wipe
 from test_ssd import EDGE, LOG, MANY, MEMORY, OPTIONS, SOME, change, check, cool, nodes, number, pages, size_of, ssd, started, write
 
 
-@pytest.mark.parametrize("log", [[], LOG], ids=["a checkpoint", "a log"])
+@pytest.mark.parametrize("log", [NO_DISK, LOG], ids=["a checkpoint", "a log"])
 def test_a_clean_restart_reads_an_index_in_place_of_the_files(tmp_path, log):
     (tmp_path / "key").write_text("ab" * 32)
     with nodes([*ssd(tmp_path / "ssd"), "--ssd-key-file", str(tmp_path / "key"), *log]) as (cluster, client):
@@ -90,7 +90,7 @@ def test_reads_of_a_small_member_delete_no_key_of_a_node_that_restarts(tmp_path)
                 pipe.get(key)
             pipe.execute(raise_on_error=False)
 
-    with nodes(ssd(tmp_path), [*EDGE, "--evicted-reads-ms", "50"]) as (cluster, large, small):
+    with nodes(ssd(tmp_path), [*EDGE, "--evicted-reads-ms", "50"], options=NO_DISK) as (cluster, large, small):
         values, is_ready = write(large, pages(MANY)), threading.Event()
         until(lambda: small.dbsize() == len(values))
         cool(large)

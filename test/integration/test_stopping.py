@@ -7,7 +7,7 @@ import signal
 import pytest
 import redis
 
-from servers import LOST_WRITES, Cluster, agree, connected, freeze, until
+from servers import LOST_WRITES, NO_DISK, Cluster, agree, connected, freeze, until
 from stores import on_directory
 
 PATIENT = "--shutdown-timeout", "600"
@@ -45,7 +45,7 @@ def lost(node):
 
 
 def test_a_node_waits_for_a_peer_that_stalls_also_after_a_second_sigterm():
-    with Cluster(2, *PATIENT) as cluster:
+    with Cluster(2, *PATIENT, *NO_DISK) as cluster:
         a, b = clients_of(cluster)
         with stalled(cluster.nodes[1]):
             write(a, 10000, 2000)
@@ -69,7 +69,7 @@ def test_a_peer_that_stalls_is_waited_for_although_another_has_the_writes():
 
 @pytest.mark.parametrize("end", ["timeout", "SIGINT", "NOW"])
 def test_writes_that_are_left_are_counted_and_change_the_exit_code(end):
-    with Cluster(2, "--shutdown-timeout", "1" if end == "timeout" else "600") as cluster:
+    with Cluster(2, *NO_DISK, "--shutdown-timeout", "1" if end == "timeout" else "600") as cluster:
         a, _ = clients_of(cluster)
         node = cluster.nodes[0]
         write(a, 50)
@@ -89,7 +89,7 @@ def test_writes_that_are_left_are_counted_and_change_the_exit_code(end):
 
 @pytest.mark.parametrize("kept_in", ["log", "checkpoint", "store"])
 def test_writes_on_the_disk_or_in_the_store_are_not_lost(kept_in, tmp_path):
-    options = {"log": ["--appendonly", "yes"], "checkpoint": [], "store": on_directory(tmp_path)}[kept_in]
+    options = {"log": ["--appendonly", "yes"], "checkpoint": NO_DISK, "store": [*NO_DISK, *on_directory(tmp_path)]}[kept_in]
     with Cluster(2, "--shutdown-timeout", "0", *options) as cluster:
         a, _ = clients_of(cluster)
         if kept_in == "checkpoint":
@@ -128,7 +128,7 @@ def test_what_a_node_removes_by_itself_after_it_has_left_is_no_lost_write():
 @pytest.mark.long
 @pytest.mark.parametrize("kept_in", ["log", "store", "both"])
 def test_a_restart_after_cuts_that_have_healed_logs_no_warning(kept_in, tmp_path):
-    options = ["--appendonly", "yes"] * (kept_in != "store") + list(on_directory(tmp_path)) * (kept_in != "log")
+    options = list(NO_DISK) * (kept_in == "store") + list(on_directory(tmp_path)) * (kept_in != "log")
     with Cluster(3, *options) as cluster:
         clients = clients_of(cluster)
         for cut in 0, 1, 0, 1, 0, 1, 0:
@@ -163,7 +163,7 @@ def test_all_nodes_may_be_stopped_at_once():
 
 @pytest.mark.long
 def test_a_member_that_is_down_is_not_waited_for_and_counts_with_what_it_had():
-    with Cluster(2, *PATIENT, own={1: ["--appendonly", "yes"]}) as cluster:
+    with Cluster(2, *PATIENT, own={0: NO_DISK}) as cluster:
         a, b = clients_of(cluster)
         write(a, 50)
         agree([a, b])
@@ -178,7 +178,7 @@ def test_a_member_that_is_down_is_not_waited_for_and_counts_with_what_it_had():
 @pytest.mark.long
 @pytest.mark.parametrize("level", [1, 3])
 def test_a_rolling_restart_without_disks_logs_no_warning(level):
-    with Cluster(2, "--new-cluster-ms", "0", "--join-patience-ms", "60000") if level == 3 else first_level() as cluster:
+    with Cluster(2, *NO_DISK, "--new-cluster-ms", "0", "--join-patience-ms", "60000") if level == 3 else first_level() as cluster:
         clients = clients_of(cluster)
         until(lambda: [client.info()["format_level"] for client in clients] == [level] * 2)
         for i in 0, 1:
@@ -194,8 +194,8 @@ def test_a_rolling_restart_without_disks_logs_no_warning(level):
 @contextlib.contextmanager
 def first_level():
     """Two nodes that wait for an address of join, and so found no new cluster."""
-    with Cluster(2, "--join", "127.0.0.1:1") as cluster:
-        cluster.options = ["--join", f"127.0.0.1:1,127.0.0.1:{cluster.gossip[0]},127.0.0.1:{cluster.gossip[1]}"]
+    with Cluster(2, *NO_DISK, "--join", "127.0.0.1:1") as cluster:
+        cluster.options = [*NO_DISK, "--join", f"127.0.0.1:1,127.0.0.1:{cluster.gossip[0]},127.0.0.1:{cluster.gossip[1]}"]
         cluster.nodes[1].stop()
         cluster.start(1)
         yield cluster

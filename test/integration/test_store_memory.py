@@ -9,7 +9,7 @@ import time
 import pytest
 
 from made_up_aws import Aws
-from servers import CLOCK, Cluster, agree, connected, keys_in_memory
+from servers import CLOCK, NO_DISK, Cluster, agree, connected, keys_in_memory
 from stores import checkpointed, connect, flushed, on_directory, store_info, until, wipe
 
 pytestmark = pytest.mark.long
@@ -169,7 +169,7 @@ def test_a_cache_takes_writes_while_its_store_is_away_and_the_store_catches_up(a
 
 @pytest.mark.parametrize("source", ["segments", "checkpoint"])
 def test_a_small_node_starts_from_a_large_store(tmp_path, source):
-    with Cluster(2, *OPTIONS, *on_directory(tmp_path, 5000), own={0: CACHE}) as cluster:
+    with Cluster(2, *NO_DISK, *OPTIONS, *on_directory(tmp_path, 5000), own={0: CACHE}) as cluster:
         large = connect(cluster, 1)
         cluster.nodes[0].kill()
         write_pages(large)
@@ -252,7 +252,7 @@ def test_a_small_node_loads_a_long_log_and_keeps_the_writes_that_only_it_has():
 
 @pytest.mark.parametrize("source", ["checkpoint", "rdb"])
 def test_a_cache_loads_a_file_that_is_larger_than_its_limit(source):
-    with Cluster(1, *OPTIONS) as cluster:
+    with Cluster(1, *NO_DISK, *OPTIONS) as cluster:
         client = connect(cluster, 0)
         write_pages(client)
         if source == "rdb":

@@ -7,7 +7,7 @@ import threading
 import pytest
 import test_store_errors
 from made_up_aws import error
-from servers import LOST_WRITES, Cluster, connected, free_port, until
+from servers import LOST_WRITES, NO_DISK, Cluster, connected, free_port, until
 from stores import Refused, connect, flushed, on_directory, store_info, wipe
 from test_http import get, metrics
 from voters import voting
@@ -52,7 +52,7 @@ def test_nodes_that_stop_together_upload_whatever_pause_the_store_has_asked_for(
 @pytest.mark.long
 @pytest.mark.parametrize("nodes", [1, 3])
 def test_writes_that_the_store_never_takes_change_the_exit_code(proxy, nodes):
-    with Cluster(nodes, *proxy.options, "--shutdown-timeout", "1") as cluster:
+    with Cluster(nodes, *NO_DISK, *proxy.options, "--shutdown-timeout", "1") as cluster:
         write_beside_a_refusing_store(cluster, proxy)
         stop_together(cluster)
         assert cluster.nodes[0].process.wait(60) == LOST_WRITES
@@ -62,8 +62,8 @@ def test_writes_that_the_store_never_takes_change_the_exit_code(proxy, nodes):
 @pytest.mark.long
 @pytest.mark.parametrize("kept_by", ["its disk", "a peer"])
 def test_a_refusing_store_loses_no_write_that_is_kept_elsewhere(proxy, kept_by):
-    log = ["--appendonly", "yes"] * (kept_by == "its disk")
-    with Cluster(1 if log else 2, *proxy.options, *log, "--shutdown-timeout", "1") as cluster:
+    count, disk = (1, ()) if kept_by == "its disk" else (2, NO_DISK)
+    with Cluster(count, *proxy.options, *disk, "--shutdown-timeout", "1") as cluster:
         write_beside_a_refusing_store(cluster, proxy)
         assert cluster.nodes[0].stop() == 0
         proxy.intercept = lambda method, path: None
@@ -101,7 +101,7 @@ def test_a_node_with_a_log_starts_however_its_store_fails(proxy, hang, failure):
 
 @pytest.mark.long
 def test_a_voter_without_merged_keys_starts_without_its_store(proxy):
-    with voting(1, 1, *proxy.options, "--object-store-patience-ms", "1000") as (cluster, (client,)):
+    with voting(1, 1, *proxy.options, *NO_DISK, "--object-store-patience-ms", "1000") as (cluster, (client,)):
         client.set("q:lock", "held")
         cluster.nodes[0].kill()
         proxy.intercept = lambda method, path: SLOW_DOWN

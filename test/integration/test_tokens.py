@@ -5,7 +5,7 @@ import pytest
 import redis
 
 from differential import Connection
-from servers import Cluster, agree, connected, until
+from servers import NO_DISK, Cluster, agree, connected, until
 
 
 @pytest.fixture(scope="module")
@@ -160,7 +160,7 @@ def test_ask_peers_is_checked(nodes):
 
 @pytest.mark.long
 def test_a_node_answers_when_it_has_what_the_others_had():
-    with Cluster(2) as cluster:
+    with Cluster(2, *NO_DISK) as cluster:
         clients = [redis.Redis(port=port) for port in cluster.ports]
         connected(clients)
         for first in range(0, 100_000, 10_000):
@@ -174,7 +174,7 @@ def test_a_node_answers_when_it_has_what_the_others_had():
 
 @pytest.mark.long
 def test_a_node_does_not_wait_for_ever():
-    with Cluster(2) as cluster:
+    with Cluster(2, *NO_DISK) as cluster:
         clients = [redis.Redis(port=port) for port in cluster.ports]
         connected(clients)
         clients[0].set("key", 1)

@@ -9,7 +9,7 @@ import subprocess
 import pytest
 import redis
 
-from servers import SERVER, Cluster, agree, connected, until
+from servers import KEYED, SERVER, Cluster, agree, connected, until
 from test_configuration import running
 from test_http import Web
 
@@ -80,7 +80,7 @@ def page(port, path, login):
 
 def test_the_page_shows_a_user_nothing_of_other_keys():
     users = '--user', 'shop on >pw ~shop:* +@all', '--user', 'scraper on >pw +info', '--user', 'blind on >pw ~* +get'
-    with Web(2, '--requirepass', 'admin', '--shards', '2', *users) as cluster:
+    with Web(2, '--requirepass', 'admin', '--shards', '2', *users, *KEYED) as cluster:
         a, b = clients = [client(port, password='admin') for port in cluster.ports]
         connected(clients)
         b.execute_command('DEBUG', 'GOSSIP', 'PAUSE')

@@ -90,8 +90,9 @@ def test_a_leaf_keeps_its_copies_and_logouts_on_an_upstream_of_the_other_release
                 agree(members)
 
 
+@pytest.mark.older
 def test_an_old_upstream_refuses_anneal_key_and_the_link_stays():
-    with Mixed([release(LAST)]) as cluster, Leaf(cluster.ports) as leaf:
+    with Mixed([release("ce438d6e")]) as cluster, Leaf(cluster.ports) as leaf:
         with pytest.raises(redis.ResponseError, match="upgrade it"):
             leaf.client.execute_command("ANNEAL", "KEY", "k")
         assert leaf.client.set("k", 1)

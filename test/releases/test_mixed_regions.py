@@ -13,7 +13,7 @@ VALUES = [b"x" * size for size in (10, 2000, 20000)]
 
 @pytest.fixture(params=["old old new new", "old new old new"])
 def clients(request):
-    binaries = [release(LAST) if age == "old" else SERVER for age in request.param.split()]
+    binaries = [SERVER if age == "new" else release(LAST if age == "old" else age) for age in request.param.split()]
     with Mixed(binaries, *OPTIONS, own=REGIONS) as cluster:
         clients = cluster.clients()
         connected(clients)
@@ -77,9 +77,13 @@ def test_wait_and_tokens_cover_the_nodes_of_both_releases(clients):
         agree(clients)
 
 
-def test_anneal_key_counts_the_old_nodes_as_silent_and_no_option_seems_to_differ(clients):
+@pytest.mark.parametrize("clients, exists", [
+    ("old new old new", b"on 4 of 4 nodes."),
+    pytest.param("ce438d6e new ce438d6e new", b"on 2 of 2 nodes. Nodes without an answer: 2.", marks=pytest.mark.older),
+], indirect=["clients"])
+def test_anneal_key_counts_the_nodes_that_know_it_and_no_option_seems_to_differ(clients, exists):
     new = clients[-1]
     assert clients[0].set("cart", 1)
-    until(lambda: new.execute_command("ANNEAL", "KEY", "cart")[0] == b"The key exists on 2 of 2 nodes. Nodes without an answer: 2.")
+    until(lambda: new.execute_command("ANNEAL", "KEY", "cart")[0] == b"The key exists " + exists)
     assert new.delete("cart") and b"(del, by the user default)" in new.execute_command("ANNEAL", "KEY", "cart")[0]
     assert [client.info("replication")["peers_differing"] for client in clients] == [0] * 4

@@ -9,10 +9,11 @@ import pytest
 import redis
 from loads import Load
 from nodes import Nodes, is_upgraded, level, release, upgrade
-from servers import SERVER, agree, connected, free_port, freeze, until
+from servers import NO_DISK, SERVER, agree, connected, free_port, freeze, until
 from stores import checkpointed, connect, on_directory
 
 pytestmark = pytest.mark.older
+LOG = ("--appendonly", "yes")
 
 
 @pytest.fixture(scope="module")
@@ -41,7 +42,7 @@ def files(directory):
 @pytest.mark.parametrize("disk", [False, True], ids=["no disk", "disk"])
 @pytest.mark.parametrize("store", [False, True], ids=["no store", "store"])
 def test_a_cluster_goes_forth_and_back_and_forth_under_load_and_is_upgraded(old, disk, store, tmp_path):
-    options = ["--appendonly", "yes"] * disk + on_directory(tmp_path) * store
+    options = [*(LOG if disk else NO_DISK), *on_directory(tmp_path) * store]
     with Nodes(old, 3, *options) as cluster:
         connected(cluster.clients())
         with Load(cluster) as load:
@@ -78,7 +79,7 @@ def test_a_cluster_goes_forth_and_back_and_forth_under_load_and_is_upgraded(old,
 def test_a_release_refuses_what_was_upgraded_and_leaves_it_whole(commit, known, place, tmp_path):
     old = release(commit)
     in_store = place in ("segments", "manifest")
-    options = on_directory(tmp_path / "store") if in_store else ["--appendonly", "yes"] * (place == "log")
+    options = [*(LOG if place == "log" else NO_DISK), *on_directory(tmp_path / "store") * in_store]
     with Nodes(old, 1, *options) as cluster:
         client = connect(cluster, 0)
         until(lambda: client.info().get("format_level", 1) == known)

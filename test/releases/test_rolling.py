@@ -8,7 +8,7 @@ import pytest
 import voters
 from loads import Level2Load
 from nodes import LEVELS, Nodes, each_release, inspector_of, is_upgraded, level, release, upgrade, with_release
-from servers import SERVER, agree, connected, until
+from servers import NO_DISK, SERVER, agree, connected, until
 from stores import checkpointed, flushed, on_directory, wipe
 
 CLUSTERS = [(commit, "log store ssd groups") for commit in LEVELS] + [("f74675ce", "log ssd"), ("f74675ce", "")]
@@ -29,7 +29,7 @@ class Rolling(Nodes):
                    "store": on_directory(folder / "store", interval_ms=500),
                    "ssd": ["--maxmemory", "256mb", "--ssd-dir", f"{folder}/ssd{i}", "--ssd-max-size", "256mb"],
                    "groups": ["--group", self.names[i], "--groups", "2"]}
-        return ["--voter", "yes"] * (i < VOTERS) + [word for feature in self.features for word in options[feature]]
+        return ["--voter", "yes"] * (i < VOTERS) + [*NO_DISK] + [word for feature in self.features for word in options[feature]]
 
     def text_clients(self):
         return [groups.client(self, i) for i in range(len(self.nodes))]

@@ -113,7 +113,8 @@ class Regions(contextlib.ExitStack):
         """Node 0 founds the cluster. Returns a client."""
         join = ['--join', f'{self.network.host(0)}:{Namespaces.gossip_port}'] if i else ['--new-cluster-ms', 0]
         return self.launch(i, [servers.SERVER, '--gossip-bind', self.network.host(i), '--region', self.regions[i], '--threads', 1,
-                               '--http-port', HTTP_PORT, '--cluster-key-file', os.path.join(self.dir, 'key'), *join, *options])
+                               '--http-port', HTTP_PORT, '--cluster-key-file', os.path.join(self.dir, 'key'), *servers.NO_DISK, *join,
+                               *options])
 
     def start_redis(self, i):
         """Node 0 is the primary. Its buffers are so large that a replica never needs a second full sync."""

@@ -99,7 +99,7 @@ class Node:
                  '--gossip-log-bytes', self.cluster.log_bytes, '--shards', str(self.cluster.shards), '--auto-aof-rewrite-min-size', '1mb']
         if self.cluster.regions:
             words += ['--region', f'r{self.region()}']
-        return words + (['--appendonly', 'yes', '--appendfsync', self.policy] if self.policy else [])
+        return words + (['--appendonly', 'yes', '--appendfsync', self.policy] if self.policy else [*servers.NO_DISK])
 
     def new_start(self):
         return Start(self.name, len(self.starts), self.policy is not None, time.monotonic())

@@ -49,9 +49,19 @@ static void a_copy_that_makes_progress_is_awaited_however_long_it_takes(void **s
     expect("the initial sync has ended after 200 s");
 }
 
+static void a_new_node_does_not_serve_a_part_of_its_copy(void **state) {
+    (void)state;
+    start_far();
+    long_answer_arrives(30);
+    beat(1, 200, "@1:1");
+    run(200000);
+    assert_false(gossip_has_joined(g));
+}
+
 static void a_copy_that_has_stalled_ends(void **state) {
     (void)state;
     start_far();
+    gossip_recovered(g, (struct bytes){0});
     long_answer_arrives(30);
     beat(1, 58, "@1:1");
     assert_false(gossip_has_joined(g));
@@ -161,6 +171,7 @@ static void a_clock_that_is_set_back_causes_no_lag(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_copy_that_makes_progress_is_awaited_however_long_it_takes),
+        puppet_test(a_new_node_does_not_serve_a_part_of_its_copy),
         puppet_test(a_copy_that_has_stalled_ends),
         puppet_test(a_time_that_the_user_has_set_counts_from_the_start),
         puppet_test(a_silent_far_member_is_awaited_until_it_is_down),

@@ -68,6 +68,7 @@ STORY(a_node_with_files_to_load_does_not_seem_joined_to_an_older_release) {
     assert_false(gossip_has_joined(g));
     assert_int_equal(stage.digest.joined, 0);
     g->own.joined = true;
+    g->own.is_new = false;
     digest_ask(g, member('b'));
     assert_int_equal(stage.digest.joined, 1 | FILE_LOAD_RUNS << 2);
 }
@@ -147,7 +148,10 @@ STORY(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data) {
         pass(beat % 10 ? 1000 : 11000);
         assert_false(gossip_has_joined(g));
     }
-    pass(10000);
+    pass(100000);
+    assert_false(gossip_has_joined(g));
+    assert_int_equal(gossip_forget(g, member('a')->id.node), STATUS_OK);
+    pass(5000);
     assert_true(gossip_has_joined(g));
 }
 

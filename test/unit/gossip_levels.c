@@ -95,6 +95,7 @@ STORY(nodes_that_name_each_other_found_a_cluster_when_all_have_answered) {
 STORY(a_cluster_with_a_silent_address_takes_the_highest_level_before_it_serves) {
     starts_empty("m,a,b");
     joins('a', NEW, 2);
+    send_digest('a', (struct digest){.number = 1});
     pass(5000);
     assert_false(gossip_has_joined(g));
     pass(1100);
@@ -141,6 +142,7 @@ STORY(writes_of_a_process_that_is_no_member_show_an_older_cluster) {
 STORY(a_node_that_joins_a_waiting_one_serves_no_clients_until_the_cluster_is_founded) {
     starts_empty("a");
     joins('a', WAITING, 1);
+    send_digest('a', (struct digest){.number = 1});
     pass(4000);
     assert_false(gossip_has_joined(g));
     table_of('a', NEW, 0, EARLIER);
@@ -303,6 +305,7 @@ STORY(a_newcomer_among_nodes_of_c0ae976_is_stranded_while_it_hears_them) {
     }
     assert_true(refused);
     assert_false(gossip_has_joined(g));
+    happens(GOSSIP_DOWN, 'a');
     pass(10000);
     assert_false(refused);
     assert_true(gossip_has_joined(g));

@@ -409,6 +409,7 @@ static void ten_join_messages_in_a_row_without_an_answer_are_logged(void **state
     (void)state;
     config.join = "a";
     start();
+    gossip_recovered(g, (struct bytes){0}); /* a new node would also log its wait */
     set_link("a", true);
     watch(LOG | TIMES);
     run(5000);

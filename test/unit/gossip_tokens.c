@@ -206,10 +206,26 @@ static void a_node_that_finds_nobody_waits_3_s_from_its_first_step(void **state)
     config.join = "seed";
     g = gossip_new(&config);
     stage.now_us += 5000 * MS;
+    assert_false(gossip_has_joined(g)); /* the node has been loading */
     tick();
-    stage.now_us += 2999 * MS;
+    run(2999);
     assert_false(gossip_has_joined(g));
     stage.now_us += MS;
+    assert_true(gossip_has_joined(g));
+}
+
+static void a_process_that_stood_still_has_not_waited(void **state) {
+    (void)state;
+    config.join = "seed";
+    g = gossip_new(&config);
+    gossip_recovered(g, (struct bytes){0});
+    tick();
+    stage.now_us += 20000 * MS;
+    assert_false(gossip_has_joined(g));
+    tick();
+    run(2999);
+    assert_false(gossip_has_joined(g));
+    run(1);
     assert_true(gossip_has_joined(g));
 }
 
@@ -237,6 +253,7 @@ static void one_member_that_has_joined_is_enough(void **state) {
 static void nodes_that_start_together_wait_for_each_other_but_not_for_the_dead(void **state) {
     (void)state;
     start_joining(2);
+    gossip_recovered(g, (struct bytes){0});
     say(1, MESSAGE_MEMBERS, "0 0 1 2 @3 'n3 1 1 %d @4 'n4 1 1 %d", ABSENT, LEFT);
     digest_from(1, .point = 1, .joining = true);
     assert_false(gossip_has_joined(g));
@@ -287,6 +304,7 @@ int main(void) {
         puppet_test(a_member_is_asked_until_it_has_told_the_latest_point_that_clients_want),
         puppet_test(one_call_makes_a_node_ask_for_3_s_at_most),
         puppet_test(a_node_that_finds_nobody_waits_3_s_from_its_first_step),
+        puppet_test(a_process_that_stood_still_has_not_waited),
         puppet_test(the_news_of_a_member_do_not_tell_what_it_has),
         puppet_test(one_member_that_has_joined_is_enough),
         puppet_test(nodes_that_start_together_wait_for_each_other_but_not_for_the_dead),

@@ -192,12 +192,12 @@ static void options_hold_from_their_reply_on(void **state) {
     talk(&a, "CONFIG GET x TIMEOU?; CONFIG REWRITE", "[timeout 0] -ERR the server is running without a config file");
     p->host.ports.rewrite = rewritten;
     unsigned limited = p->host.limited;
-    assert_false(p->node->asks);
+    assert_true(p->node->asks_by_default);
     capture_log(LOG_WARNING);
     talk(&a, "CONFIG REWRITE; CONFIG SET loglevel debug maxmemory 1gb ask-peers 'k 5' client-output-buffer-limit 'normal 3mb 2mb 7'", "+OK +OK");
     log_line(LOG_DEBUG, "a line");
     assert_string_equal(strchr(logged(), '\n') + 1, ". a line\n"); /* behind the audit line of CONFIG SET */
-    assert_true(p->node->asks && p->node->room.most == 1 << 30 && p->host.limited == limited + 1);
+    assert_true(!p->node->asks_by_default && p->node->room.most == 1 << 30 && p->host.limited == limited + 1);
     assert_true(p->host.out_bytes_max == 3 << 20 && p->host.out_limits[0].soft == 2 << 20 && p->host.out_limits[0].soft_ms == 7000);
     p->host.out_bytes_max = 900;
     talk(&a, "COMMAND DOCS set set", "-ERR the reply would exceed client-output-buffer-limit");

@@ -460,7 +460,7 @@ TEST(a_full_writer_deletes_no_counter_with_a_page) {
 }
 
 TEST(a_full_writer_deletes_no_page_of_which_only_the_expiry_has_not_crossed) {
-    open_both(SMALL "maxmemory-policy allkeys-random\n", LARGE);
+    open_both(SMALL "maxmemory-policy allkeys-random\nask-peers \"\"\n", LARGE);
     set_page(b, "session", false);
     for (int i = 0; i < 10; i++) send_ghost(page_name(i), false);
     assert_string_equal(ask(a, "STRLEN session\nEXPIRE session 900"), ":10000\r\n:1\r\n");

@@ -80,6 +80,7 @@ static inline struct home *open_home_in(int number, const char *region, const ch
     config.gossip.wake = home_wake_gossip;
     config.gossip.arg = h;
     h->config = options_new();
+    config_set_default(h->config, OPTION_APPENDONLY, "no"); /* it has no disk, unless a test opens one */
     assert_int_equal(config_load_text(h->config, "options", bytes_str(options), &h->out), STATUS_OK);
     h->node = node_new(&config);
     host_init(&h->host, h->node, h->config,

@@ -187,6 +187,13 @@ static void a_member_that_resyncs_serves_no_leaf(void **state) {
 
 #define LEAF(test) TALK_WITH(test, "upstream one:1,two:1\nupstream-user edge")
 
+static int begin_member(void **state) {
+    int failed = begin_talk(state);
+    step_gossip(p);
+    return failed;
+}
+#define MEMBER(test) cmocka_unit_test_prestate_setup_teardown(test, begin_member, end_talk, (char[]){""})
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         LEAF(a_leaf_accepts_no_other_user),
@@ -194,10 +201,10 @@ int main(void) {
         LEAF(black_holes_delay_only_the_first_errors),
         LEAF(a_leaf_that_is_dropped_again_and_again_dials_less_often),
         TALK_WITH(a_pause_of_the_leaf_is_no_far_link, "upstream one:1\nupstream-user edge"),
-        TALK(a_failed_login_makes_no_leaf_of_the_default_user),
-        TALK(a_silent_leaf_is_disconnected),
-        TALK(a_leaf_may_leave_16_mb_unread),
-        TALK(a_member_that_resyncs_serves_no_leaf),
+        MEMBER(a_failed_login_makes_no_leaf_of_the_default_user),
+        MEMBER(a_silent_leaf_is_disconnected),
+        MEMBER(a_leaf_may_leave_16_mb_unread),
+        MEMBER(a_member_that_resyncs_serves_no_leaf),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

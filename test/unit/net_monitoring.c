@@ -263,6 +263,7 @@ TEST(each_answer_has_its_type_and_says_what_is_wrong) {
         {"/state.json", "application/json", "{~}"}, {"/history.json", "application/json", "{~}"}, {"/metrics", "text/plain; version=0.0.4~", "# HELP~"},
         {"/other", "text/plain~", "There are /, /metrics, /healthz and /readyz.\n"}};
     start(1, "");
+    gossip_step(a->node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(a->node));
     for (size_t i = 0; i < COUNT(pages); i++) {
         assert_like(page(pages[i][0]), pages[i][2]);
         assert_like(answer.type, pages[i][1]);

@@ -137,6 +137,7 @@ TEST(the_log_follows_its_options_and_its_state_is_shown) {
     assert_int_equal(saves_after_ms(100), 1);
     assert_in_range(info(a, "aof_base_size"), 1, info(a, "aof_current_size"));
     assert_like(page("/state.json"), "~,'log':true,'log_well':true,'log_bytes':#}");
+    gossip_step(a->node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(a->node));
     assert_like(page("/readyz"), "ok\n");
     ask(a, "CONFIG SET appendfsync always");
     sleep_ms(100);

@@ -66,6 +66,7 @@ static inline struct place_to_be *open_place(const char *password) {
     config.gossip.join = joins;
     mono_us = 1000000;
     p->config = config_new(option_table, OPTION_COUNT);
+    config_set_default(p->config, OPTION_APPENDONLY, "no"); /* it has no disk */
     if (before_place_opens) before_place_opens(&config, p->config);
     p->node = node_new(&config);
     set(p, "requirepass", password);
@@ -73,6 +74,9 @@ static inline struct place_to_be *open_place(const char *password) {
     worker_init(&p->worker, &p->host);
     return p;
 }
+
+/* A node serves leaves, and is ready, only after gossip has begun. */
+static inline void step_gossip(struct place_to_be *p) { gossip_step(p->node->gossip, &(struct gossip_event){.kind = GOSSIP_TICK}, node_now(p->node)); }
 
 static inline void close_place(struct place_to_be *p) {
     assert_int_equal(p->host.session_count, 0);

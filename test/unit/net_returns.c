@@ -96,12 +96,12 @@ TEST(keys_and_fields_that_it_has_prolonged_are_there_and_newer_ones_are_not_held
 TEST(a_revocation_that_has_ended_long_ago_wins_against_its_write) {
     open_all("");
     cut_off();
-    ask(a, "REVOKE sess EX 5");
-    ask(c, "SET sess 1");
+    ask(a, "REVOKE login EX 5");
+    ask(c, "SET login 1");
     forget("");
     live_s(100);
     come_back(0);
-    assert_all_say("GET sess", NIL);
+    assert_all_say("GET login", NIL);
     close_all();
 }
 

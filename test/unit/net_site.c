@@ -10,6 +10,7 @@ static struct site_answer answer;
 
 static void start(const char *password) {
     p = open_place(password);
+    step_gossip(p);
     site = site_new(&p->host);
 }
 
@@ -118,6 +119,7 @@ static void a_node_that_should_have_others_waits_for_them(void **state) {
     assert_true(says_that("behind"));
     for (int i = 0; i < 10; i++) {
         mono_us += 1000000;
+        step_gossip(p);
         worker_tick(&p->worker);
     }
     assert_int_equal(ask("/readyz"), 200);
