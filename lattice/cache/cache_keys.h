@@ -1,6 +1,6 @@
-/* Cache keys (option cache-keys) hold copies of other data, so a miss is always right and a stale hit is not. A write wins over a
- * concurrent delete, and a library that invalidates by a set or by SCAN never names a key that its node has not received. So a node
- * deletes a peer's string or hash, by a write of its own, if the value
+/* Cache keys (option cache-keys) hold copies of other data, so a miss is always right and a stale hit is not. A library that
+ * invalidates by a set or by SCAN never deletes a key that its node has not received. So a node deletes a peer's string or hash, by a
+ * write of its own, if the value
  *
  *   has missed an invalidation    it arrives after one that came over the rule's time after the value's clock
  *   is late, and conflicts        it is older than the rule's time, and differs from a concurrent value here
