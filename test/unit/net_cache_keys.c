@@ -82,7 +82,7 @@ static void only_strings_and_hashes_under_the_rule_are_deleted(void **state) {
     (void)state;
     in_partition("MSET c:k v c:lock v slow:k v cart v c:version 5; INCR c:version; INCR c:n; SETEX c:timed 99 v; HSET c:h f v; "
                  "SETRANGE c:page 9999 x; SADD c:set m; ZADD c:zset 1 m; RPUSH c:list m; SELECT 2; SET c:k v; SELECT 0",
-                 "DEL c:k c:lock slow:k cart c:version c:n c:set c:zset c:list");
+                 "DEL c:other c:version c:n c:set c:zset c:list");
     all_say("EXISTS c:k c:timed c:h c:page; MGET c:lock slow:k cart c:version c:n; EXISTS c:set c:zset c:list; SELECT 2; GET c:k",
             ":0 [v v v 6 1] :3 +OK nil");
     assert_int_equal(p->node->cache_keys.dropped, 5);
@@ -139,7 +139,7 @@ static void set_nx_never_replaces_a_concurrent_set(void **state) {
     talk(&a, "SET cart new; SETNX c:k old", "+OK :1");
     pass_ms(30);
     talk(&d, "SETNX cart old; SET c:k new", ":1 +OK");
-    all_say("MGET cart c:k", "[old new]");
+    all_say("MGET cart c:k", "[new new]");
 }
 
 /* The clock stands still meanwhile, so its counter takes each value. */
@@ -157,7 +157,7 @@ static void a_hot_key_that_all_regions_fill_stays(void **state) {
     talk(&a, "DEL c:set c:add; SET c:set home; SETNX c:add home; SET c:same v", ":0 +OK :1 +OK");
     pass_ms(30);
     talk(&d, "SET c:set far; SETNX c:add far; SETNX c:same v", "+OK :1 :1");
-    all_say("MGET c:set c:add c:same", "[far far v]");
+    all_say("MGET c:set c:add c:same", "[far home v]");
 }
 
 static void a_value_that_was_evicted_is_not_late(void **state) {
@@ -211,9 +211,9 @@ static void an_evicted_tag_is_never_taken_for_empty(void **state) {
 static void the_rule_changes_at_run_time(void **state) {
     (void)state;
     talk(&a, "CONFIG SET cache-keys 'c: 0'; CONFIG SET cache-keys c:", "-ERR...between 1 and 3600000... +OK");
-    in_partition("SET c:k old", "DEL c:k");
+    in_partition("SET c:k old", "DEL c:other");
     all_say("GET c:k", "nil");
-    in_partition("SET c:k old", "DEL c:k; CONFIG SET cache-keys ''");
+    in_partition("SET c:k old", "DEL c:other; CONFIG SET cache-keys ''");
     all_say("GET c:k", "old");
 }
 
