@@ -34,9 +34,9 @@ def running(folder, text, *options, environment=()):
     file.write_text(text)
     file.chmod(0o644)
     command = ['env', *environment, SERVER, str(file), f'--port={port}', f'--gossip-port={free_port()}', f'--dir={folder}', '--shards=2']
-    server = Server(command + list(options), port, folder)
+    server = Server(command + [f'--pidfile={folder}/pid', *options], port, folder)
     try:
-        until(lambda: 'clients on port' in log_of(server))
+        until((folder / 'pid').exists)  # the node has loaded its data
         yield server, file
     finally:
         assert server.discard() == 0
