@@ -346,7 +346,7 @@ static struct first_copy describe(const struct gossip *g) {
 /* A copy that takes less than NOTE_MS leaves no line. */
 static void note_progress(struct gossip *g) {
     struct copying *c = &g->replication->copying;
-    int64_t every_ms = c->noted_us && !c->progress_us ? NOTE_SILENCE_MS : NOTE_MS;
+    int64_t every_ms = g->own.is_new && c->noted_us > c->progress_us ? NOTE_SILENCE_MS : NOTE_MS;
     if ((!c->progress_us && !g->own.is_new) || g->own.joined || g->foreign.stranded) return;
     if (is_late(g)) {
         if (!c->progress_us && !c->noted_us) return;

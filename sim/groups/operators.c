@@ -31,12 +31,14 @@ static void plan(struct trial *t) {
 
 void operators_upgrade(struct trial *t) { tell(t, trial_draw(t, t->nodes), "ANNEAL UPGRADE"); }
 
+/* A new node that waits for a lost member asks for this. */
 static void forget(struct trial *t, uint32_t index, uint64_t id) {
     char words[48];
     struct bytes reply;
     snprintf(words, sizeof words, "ANNEAL FORGET %016llx", (unsigned long long)id);
-    tell(t, index, words);
-    if (!server_up(t, index) || !connection_reply(&t->servers[index].own, &reply) || !reply_begins(reply, "+")) return;
+    server_send_while_loading(t, index, NULL);
+    server_send_while_loading(t, index, words);
+    if (!server_runs(t, index) || !connection_reply(&t->servers[index].own, &reply) || !reply_begins(reply, "+")) return;
     world_gives_up(t->world, (uint32_t)id - 1);
 }
 
@@ -50,7 +52,7 @@ static void forget_replaced_in(struct trial *t, uint32_t index, bool is_wide) {
 
 void operators_forget_replaced(struct trial *t) {
     uint32_t index = trial_draw(t, t->nodes);
-    if (t->swarm->pods && server_up(t, index)) forget_replaced_in(t, index, trial_draw(t, 2));
+    if (t->swarm->pods && server_runs(t, index)) forget_replaced_in(t, index, trial_draw(t, 2));
 }
 
 void operators_end_grace(struct trial *t, uint32_t index) {

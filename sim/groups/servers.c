@@ -172,9 +172,11 @@ void server_lost(struct trial *t, uint32_t index, bool has_died) {
     memset(s, 0, sizeof *s);
 }
 
+bool server_runs(const struct trial *t, uint32_t index) { return world_node(t->world, index) && t->servers[index].config; }
+
 struct server *server_up(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
-    return world_node(t->world, index) && s->config && !atomic_load(&s->host.loading) ? s : NULL;
+    return server_runs(t, index) && !atomic_load(&s->host.loading) ? s : NULL;
 }
 
 /* ------------------------------------------------------------------ clients */
@@ -249,7 +251,11 @@ void server_set_events(struct trial *t, uint32_t index, const char *letters) {
 }
 
 void server_send(struct trial *t, uint32_t index, const char *words) {
-    if (!server_up(t, index) || world_stands_still(t->world, index)) return;
+    if (server_up(t, index)) server_send_while_loading(t, index, words);
+}
+
+void server_send_while_loading(struct trial *t, uint32_t index, const char *words) {
+    if (!server_runs(t, index) || world_stands_still(t->world, index)) return;
     if (t->is_verbose && words) printf("%10lld n%u gets %s\n", (long long)trial_now(t), index, words);
     t->running = index;
     world_enter(t->world, index, send_words, &(struct sending){&t->servers[index], words});

@@ -166,9 +166,11 @@ void trial_run(struct trial *t, int64_t for_us);
 /* servers.c */
 int64_t server_step(void *trial, uint32_t index, unsigned part);
 void server_lost(struct trial *t, uint32_t index, bool has_died);
+bool server_runs(const struct trial *t, uint32_t index);
 struct server *server_up(struct trial *t, uint32_t index); /* NULL unless it serves clients */
 /* Sends a command, whose words have single spaces between them, on the node's own connection. NULL closes that. */
 void server_send(struct trial *t, uint32_t index, const char *words);
+void server_send_while_loading(struct trial *t, uint32_t index, const char *words);
 void server_limit(struct server *s, int64_t bytes);
 void server_set_events(struct trial *t, uint32_t index, const char *letters);     /* notify-keyspace-events */
 void words_put_padded(struct connection *c, const char *words, size_t pad_bytes); /* the last word gets the padding */
