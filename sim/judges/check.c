@@ -642,11 +642,13 @@ static bool was_folded(struct run *r, uint32_t shard) {
     return false;
 }
 
-/* A stored DEL may remove a void value that was left over. */
-static uint64_t losers_since(const struct was *was, uint32_t shard) {
+/* A stored DEL may remove a void value that was left over. A stored copy for a revival may get a note, in a key that no client sees. */
+static uint64_t repairs_since(const struct was *was, const struct node *node, uint32_t shard) {
     uint64_t count = 0;
-    for (uint32_t number = was->mutations + 1; number <= journal_count(); number++)
-        count += journal_at(number)->cause == CAUSE_LOSER && journal_at(number)->shard == shard;
+    for (uint32_t number = was->mutations + 1; number <= journal_count(); number++) {
+        const struct mutation *m = journal_at(number);
+        count += m->shard == shard && (m->cause == CAUSE_LOSER || database_is_hidden(database_of(journal_name(m, node))));
+    }
     return count;
 }
 
@@ -664,7 +666,7 @@ static void compare(struct run *r, const struct was *was, uint32_t shard) {
             run_fail(r, 0, "shard %u comes back from the object store with %llu of %llu mutations of n%llu/%llx", shard, (unsigned long long)has,
                      (unsigned long long)was->seen[i].counter, (unsigned long long)was->seen[i].node - 1, (unsigned long long)was->seen[i].incarnation >> 48);
     }
-    if (now > before + losers_since(was, shard)) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
+    if (now > before + repairs_since(was, node, shard)) run_fail(r, 0, "shard %u comes back from the object store with writes that it did not have before", shard);
     bool is_only_folded = was_folded(r, shard) && (was->is_back || values_of(node->shards[shard]) == was->values);
     if (now == before && gossip_digest(node->gossip, shard) != was->digest && !is_only_folded)
         run_fail(r, 0, "shard %u comes back from the object store with other content", shard);
