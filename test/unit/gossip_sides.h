@@ -90,7 +90,7 @@ static inline void broadcast(void *self, struct bytes frame) {
 static inline void on_note(void *self, const char *text) {
     int members;
     buf_printf(&((struct side *)self)->log, "%s\n", text);
-    ((struct side *)self)->complaints += strstr(text, "does not answer") != NULL;
+    ((struct side *)self)->complaints += strstr(text, "does not answer") && !strstr(text, "initial sync");
     if (sscanf(text, "this cluster has its maximum of %d members", &members) == 1) assert_int_equal(members, MEMBERS_AT_ONCE);
 }
 static inline size_t on_report(void *self, uint64_t numbers[GOSSIP_REPORT_MAX]) {

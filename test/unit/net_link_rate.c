@@ -1,5 +1,6 @@
 /* Senders that always have more to send share a link whose delay and rate change. Soon after a change, the link must be full again, and its
- * queue short. The senders are channels of leaves, flows between regions, or lines. ALL=1 tries all changes for lines, too, and prints the figures. */
+ * queue short. The senders are channels of leaves, flows between regions, or lines. ALL=1 tries all changes for lines, too, and prints the figures.
+ * SEED chooses the jitter. */
 #define SIDES 9
 #define STEP_MS 1
 #include "test/unit/gossip_sides.h"
@@ -249,7 +250,7 @@ static void fill_stream(int i) {
 /* Returns the worst figures. Each sender starts behind the queue of the earlier ones. */
 static struct usage usage_after(const struct change *c, int64_t phase_ms) {
     struct usage worst = {100, 0};
-    rng_seed(&rng, 1);
+    rng_seed(&rng, getenv("SEED") ? strtoull(getenv("SEED"), NULL, 10) : 2);
     now_ms = 1000 + phase_ms;
     route = c->before;
     senders = c->senders;

@@ -209,16 +209,16 @@ TEST(a_node_catches_up_although_deltas_overtake_each_answer) {
 TEST(a_full_node_that_evicts_nothing_holds_expired_keys_until_it_has_caught_up) {
     delay_steps = DELAY_STEPS_MOST;
     open_all("maxmemory 400000\n", "", NULL);
-    ask(b, "SET session v EX 2");
+    ask(b, "SET cart v EX 2");
     live_ms(500);
     b->cut_off = true;
     live_ms(500);
-    ask(b, "EXPIRE session 999");
+    ask(b, "EXPIRE cart 999");
     live_ms(5000);
-    assert_string_equal(ask(a, "SETRANGE page 400000 x\nEXISTS session"), ":400001\r\n:0\r\n");
+    assert_string_equal(ask(a, "SETRANGE page 400000 x\nEXISTS cart"), ":400001\r\n:0\r\n");
     b->cut_off = false;
     catch_up();
-    assert_string_equal(ask(b, "GET session"), "$1\r\nv\r\n");
+    assert_string_equal(ask(b, "GET cart"), "$1\r\nv\r\n");
 }
 
 TEST(a_round_of_evictions_beside_a_slow_script_refuses_no_later_write) {
