@@ -99,7 +99,7 @@ hidden() {
 forms='\b(form_of|is_small|is_in_run|in_run|FORM_[A-Z_]+|(packed|small|run|runs)_[a-z_]+|key_(part|fields|loosen|shape))\b'
 hidden "$forms|struct (part|run) |(key|handle)(->|\.)(parts|loose|verdict|string|expiry|form)\b" 'values/|storage/' \
     "only storage knows forms" || exit 1
-hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging/merging_read|replication/(answer_|fine_sums|lean|refill|remainders|units\.h)|cache/(candidates|copied|dots|evict|lacked|oldest|spill|uses)' \
+hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging/merging_read|replication/(answer_|fine_sums|last_deletes|lean|refill|remainders|units\.h)|cache/(candidates|copied|dots|evict|lacked|oldest|spill|uses)' \
     "only storage, answers and eviction know ghosts" || exit 1
 
 ! grep -rnE --include='*.[ch]' 'pthread_(mutex|rwlock|spin)_init|PTHREAD_[A-Z_]*(MUTEX|RWLOCK)_INITIALIZER' core lattice gossip persist net |

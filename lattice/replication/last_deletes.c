@@ -3,8 +3,8 @@
 #include "lattice/replication/last_deletes.h"
 
 #include "core/minmax.h"
-#include "lattice/cache/lacked.h"
 #include "lattice/replication/state.h"
+#include "lattice/storage/ghosts.h"
 
 #define RING_LEAST 8U
 #define RING_MOST (1U << 15) /* distances must fit into their bits */
@@ -256,7 +256,7 @@ static void note_undated(struct shard *shard, const struct last_delete *by, enum
 }
 
 /* A sender that has applied the delete judges its ghosts itself. */
-static void judge_arriving_ghost(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot) {
+static void ghost_arrives(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot) {
     const struct last_deletes *d = deletes_of(shard);
     for (const struct delete_ring *r = d->rings; r < d->rings + 2; r++) {
         struct last_delete *by = ring_find(r, key_hash);
@@ -286,7 +286,7 @@ void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, 
     const struct merge_source *source = &deletes_of(shard)->source;
     bool is_new = !source->applied || !context_has(&shard->context, dot); /* an answer may have the deleted value */
     if (!clock)
-        judge_arriving_ghost(shard, key_hash, kind, dot);
+        ghost_arrives(shard, key_hash, kind, dot);
     else if (arrives_void(shard, source, key_hash, kind, dot, clock) || was_void_as_ghost(shard, key_hash, kind, dot, clock))
         note_void(shard, key_hash, dot, clock);
     else if (may_be_updated(kind, clock) && is_new)
@@ -306,7 +306,6 @@ static bool is_concurrent(const struct shard *shard, struct dot dot) {
 }
 
 struct judging {
-    struct shard *shard;
     struct last_delete by;
     bool spares_any;
 };
@@ -323,11 +322,13 @@ static void judge_survivors(struct shard *shard, struct handle *handle, void *ar
     }
 }
 
-static void judge_lacked(const struct lacked_write *write, void *arg) {
-    struct judging *j = arg;
-    if (!is_register(kind_of(write->field_hash))) return;
-    if (!sender_has(&deletes_of(j->shard)->source, write->dot)) note_undated(j->shard, &j->by, kind_of(write->field_hash), write->dot);
-    j->spares_any = true;
+static void judge_ghosts(struct shard *shard, struct judging *j) {
+    struct ghost ghost;
+    for (struct ghost_walk w = ghosts_of(shard, j->by.key_hash); ghosts_next(shard, &w, &ghost);) {
+        if (!is_register(kind_of(ghost.field_hash))) continue;
+        if (!sender_has(&deletes_of(shard)->source, ghost.dot)) note_undated(shard, &j->by, kind_of(ghost.field_hash), ghost.dot);
+        j->spares_any = true;
+    }
 }
 
 void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word, bool may_have_values) {
@@ -336,8 +337,8 @@ void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, 
     if (!may_have_values && shard_is_whole(shard)) return;
     struct key *key = shard_key_by_hash(shard, key_hash);
     enum key_type type = key && key_live(key) ? key_type(shard, key) : KEY_NONE;
-    struct judging j = {shard, {key_hash, dot, word & WORD_MASK, .is_reborn = !deletes_of(shard)->source.is_peer}, false};
+    struct judging j = {{key_hash, dot, word & WORD_MASK, .is_reborn = !deletes_of(shard)->source.is_peer}, false};
     if (type == KEY_STRING || (type == KEY_HASH && kind_in(word) == DELETE_OF_VALUE)) key_each_live(shard, key, judge_survivors, &j);
-    if (!shard_is_whole(shard)) lacked_each(shard, key_hash, judge_lacked, &j);
+    if (!shard_is_whole(shard)) judge_ghosts(shard, &j);
     if (j.spares_any) note_reborn(shard, key_hash);
 }
