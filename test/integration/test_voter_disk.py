@@ -70,3 +70,13 @@ def test_a_raft_log_that_is_removed_is_written_again():
         cluster.nodes[0].kill()
         cluster.start(0)
         assert retried(c.mget, "lock:a", "q:kept") == ["held", "k" * (3 << 20)]
+
+
+def test_the_only_voter_leads_in_a_new_term_after_a_crash():
+    """A joining voter may have an entry that the crash has lost. Only the term tells it from the next entry with that index."""
+    with voting(1, 1) as (cluster, (c,)):
+        c.set("lock:a", "held")
+        term = status(c)["decided_term"]
+        cluster.nodes[0].kill()
+        cluster.start(0)
+        assert retried(c.get, "lock:a") == "held" and status(c)["decided_term"] > term

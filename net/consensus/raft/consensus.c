@@ -7,6 +7,7 @@
  *   - A follower's commit index can step back, so the voter keeps its own.
  *   - A follower answers new entries only once they are synced, and a leader without answers steps down. See keep_contact.
  *   - A leader may tell its successor to start before that has synced all entries, and the successor ignores it then. See may_start.
+ *   - The only voter leads again after a start, in the term that it had. See leads_at_once.
  *   - A late rejection stops a follower for good, so messages must not overtake each other. Streams guarantee that. */
 #include <assert.h>
 #include <stdio.h>
@@ -317,6 +318,16 @@ void consensus_receive(struct voter *v, struct raft_message *message, const stru
 
 /* ------------------------------------------------------------- other events */
 
+/* Such a voter needs a new term. A joining member may have entries that it has sent and then lost, and would keep them in place of new
+ * ones with the same index and term. */
+static bool leads_at_once(const struct raft_log *l) {
+    struct membership membership;
+    membership_after(l, raft_log_last(l), &membership);
+    for (const struct raft_member *member = membership.at; member < membership.at + membership.count; member++)
+        if (member->votes != (member->id == l->id)) return false;
+    return membership.count;
+}
+
 void consensus_start(struct voter *v) {
     const struct raft_log *l = &v->raft_log;
     struct raft *r = &v->raft.raft;
@@ -340,8 +351,9 @@ void consensus_start(struct voter *v) {
         entries[i] = (struct raft_entry){e->term, e->type, buffer_of(blob_bytes(e->data)), NULL};
     }
     struct raft_snapshot_metadata metadata = l->snapshot.index ? metadata_of(&l->snapshot) : (struct raft_snapshot_metadata){0};
+    bool leads = leads_at_once(l);
     feed(v, (struct raft_event){.type = RAFT_START,
-                                .start = {l->term, l->vote, metadata.index ? &metadata : NULL, l->snapshot.index + 1, entries, count}});
+                                .start = {l->term + leads, leads ? l->id : l->vote, metadata.index ? &metadata : NULL, l->snapshot.index + 1, entries, count}});
     if (!v->member.is_broken) mem_free(entries);
 }
 
