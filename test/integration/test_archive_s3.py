@@ -6,7 +6,7 @@ import pytest
 import redis
 
 from proxy import Proxy
-from servers import Cluster, agree, connected, digest
+from servers import NO_DISK, Cluster, agree, connected, digest
 from stores import (Refused, checkpointed, client_of, comes_back_from_the_store, connect, contents, fill, flushed, on_s3, start_gateway, store_info,
                     until, wipe)
 
@@ -234,7 +234,7 @@ def test_a_store_that_is_away_at_the_start(s3, proxy, prefix):
 
 def test_a_machine_that_is_stopped_and_lost_while_the_store_is_away(s3, proxy, prefix):
     """It ends all the same, and says what it could not do. What was stored before is there."""
-    with Cluster(1, *on_s3(s3, prefix, proxy.endpoint)) as cluster:
+    with Cluster(1, *on_s3(s3, prefix, proxy.endpoint), *NO_DISK) as cluster:
         a = connect(cluster, 0)
         fill(a, "x")
         flushed(a)
