@@ -250,7 +250,8 @@ static void fill_stream(int i) {
 /* Returns the worst figures. Each sender starts behind the queue of the earlier ones. */
 static struct usage usage_after(const struct change *c, int64_t phase_ms) {
     struct usage worst = {100, 0};
-    rng_seed(&rng, getenv("SEED") ? strtoull(getenv("SEED"), NULL, 10) : 2);
+    const char *seed = getenv("SEED");
+    rng_seed(&rng, seed ? strtoull(seed, NULL, 10) : 2);
     now_ms = 1000 + phase_ms;
     route = c->before;
     senders = c->senders;

@@ -353,7 +353,8 @@ void consensus_start(struct voter *v) {
     struct raft_snapshot_metadata metadata = l->snapshot.index ? metadata_of(&l->snapshot) : (struct raft_snapshot_metadata){0};
     bool leads = leads_at_once(l);
     feed(v, (struct raft_event){.type = RAFT_START,
-                                .start = {l->term + leads, leads ? l->id : l->vote, metadata.index ? &metadata : NULL, l->snapshot.index + 1, entries, count}});
+                                .start = {l->term + leads, leads ? l->id : l->vote, metadata.index ? &metadata : NULL,
+                                          l->snapshot.index + 1, entries, count}});
     if (!v->member.is_broken) mem_free(entries);
 }
 
