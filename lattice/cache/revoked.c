@@ -2,6 +2,7 @@
 
 #include <endian.h>
 
+#include "core/hot.h"
 #include "lattice/cache/losers.h"
 #include "lattice/cache/writes.h"
 
@@ -205,8 +206,10 @@ void revoked_arrives(struct shard *shard, struct bytes name, uint64_t key_hash) 
     if (one && (!revokes || !shard_is_whole(shard) || shard_key_by_hash(shard, one->key_hash))) look_later(shard, one);
 }
 
+static OUTLINED bool has_repairs(const struct shard *shard) { return repair_is_due(shard); }
+
 bool shard_has_void(const struct shard *shard) {
-    return shard->may_repair && repair_is_due(shard);
+    return shard->may_repair && has_repairs(shard);
 }
 
 /* How many elements were written before a clock, and how many later. */

@@ -7,10 +7,11 @@
 #include <stdlib.h>
 
 #include "core/hlc.h"
+#include "core/hot.h"
 #include "core/minmax.h"
 #include "lattice/replication/state.h"
 
-uint64_t shard_tick(struct shard *shard, int64_t now_ms) {
+INLINED uint64_t shard_tick(struct shard *shard, int64_t now_ms) {
     shard_assert_held(shard);
     end_conditions(shard);
     if (clock_is_conditional(hlc_tick(&shard->clock, now_ms))) shard->clock = clock_aligned(shard->clock);

@@ -42,7 +42,7 @@ uint64_t field_hash(const struct shard *shard, const struct field *field, enum k
     return form_of(field) == FORM_LOOSE ? field->hash : shard_field_hash(shard, kind, field_name(field));
 }
 
-static bool key_has_hash(void *item, const void *arg) {
+static inline bool key_has_hash(void *item, const void *arg) {
     const struct hash_ref *ref = arg;
     return key_hash(ref->shard, item) == ref->hash;
 }

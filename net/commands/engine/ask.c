@@ -68,7 +68,7 @@ static bool may_cover(const struct call *call, size_t at) {
 }
 
 bool ask_may_cover(const struct call *call) {
-    size_t only = command_specs(call->command)->only;
+    size_t only = call->argc == 2 ? 1 : command_specs(call->command)->only;
     return !only || only >= call->argc || may_cover(call, only);
 }
 

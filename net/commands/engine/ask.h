@@ -29,7 +29,8 @@ static inline __attribute__((always_inline)) bool ask_trusts_hit(const struct ca
 }
 
 /* SET key value, perhaps with EX or PX. */
-static inline bool ask_has_no_condition(const struct call *call) {
+static inline bool is_plain_set(const struct call *call) {
+    if (call->command->asks_when != ASKS_BY_OPTION) return false;
     if (call->argc != 5) return call->argc == 3;
     int letter = call->argv[3].len ? call->argv[3].data[0] | ' ' : 0;
     return letter == 'e' || letter == 'p';
@@ -40,7 +41,7 @@ bool ask_may_cover(const struct call *call); /* false: the option covers none of
 static inline __attribute__((always_inline)) bool ask_applies(const struct call *call) {
     if (likely(!ask_is_on(call->node))) return false;
     if (call->command->asks_when == ASKS_AFTER_MISS && ask_trusts_hit(call)) return false;
-    return !(call->command->asks_when == ASKS_BY_OPTION && ask_has_no_condition(call)) && ask_may_cover(call);
+    return !is_plain_set(call) && ask_may_cover(call);
 }
 
 /* For a handler that has not found its key, and has not begun its reply. True: the call will run again, so this miss does not count. */

@@ -2,6 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_ENGINE_INVALIDATING_H
 #define ANNEAL_NET_COMMANDS_ENGINE_INVALIDATING_H
 
+#include "net/commands/engine/ask.h"
 #include "net/commands/engine/gate.h"
 
 /* Derives a row's `invalidates`. */
@@ -22,7 +23,7 @@ static inline void invalidating_missed(const struct call *call, struct bytes key
 
 /* A command that may create its key has missed only if it has not, as SET with XX. */
 static inline bool invalidating_may_finish(const struct call *call) {
-    return call->command->flags & COMMAND_ADDS && invalidating_is_due(call);
+    return call->command->flags & COMMAND_ADDS && invalidating_is_due(call) && !is_plain_set(call);
 }
 void invalidating_finish(struct call *call, const struct description *d);
 
