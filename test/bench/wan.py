@@ -94,9 +94,9 @@ def time_changes(system, keys, max_s):
 
 def small_writes(system, args, load):
     near, distant = start(system, system.last + 1)
-    keys = [(f'session:{n}', system.changes[n % len(system.changes)]) for n in range(args.seconds * CHANGES_PER_S)]
+    keys = [(f'token:{n}', system.changes[n % len(system.changes)]) for n in range(args.seconds * CHANGES_PER_S)]
     near.ask_all([far.login(*key) for key in keys])
-    until(10, lambda: distant.ask('EXISTS', *dict(keys)) == len(keys), lambda: 'the sessions do not arrive')
+    until(10, lambda: distant.ask('EXISTS', *dict(keys)) == len(keys), lambda: 'the keys do not arrive')
     writer = system.enter_context(page_writer(system, load, rewrites=True)) if load else None
     time.sleep(WARM_UP_S if load else 1)
     began, carried, written = time.monotonic(), system.carried_to(system.last), writer and writer.count
