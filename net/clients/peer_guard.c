@@ -10,7 +10,8 @@
 
 /* A default user that may not read and write all keys asks for a login, too. */
 static bool asks_login(const struct host *h, const struct user *default_user) {
-    enum { NO, YES, OPTIONAL } certificates = config_integer(h->config, OPTION_TLS_AUTH_CLIENTS);
+    enum { NO, YES, OPTIONAL };
+    int64_t certificates = config_integer(h->config, OPTION_TLS_AUTH_CLIENTS);
     return (h->peer_guard.has_tls && certificates == YES) || !user_is_open(default_user) ||
            !user_may_all_keys(default_user, "get", MAY_READ) || !user_may_all_keys(default_user, "set", MAY_WRITE);
 }
