@@ -57,6 +57,7 @@ static void delete_later(struct shard *shard, uint64_t hash, _Atomic uint64_t *c
 }
 
 static bool is_entry_kind(enum kind kind) { return kind == KIND_STRING || kind == KIND_FIELD; }
+static bool is_member_kind(enum kind kind) { return kind == KIND_MEMBER || kind == KIND_SCORED; }
 static bool is_entry_ghost(enum kind kind, struct dot dot, const void *arg) { return (void)dot, (void)arg, is_entry_kind(kind); }
 
 /* True for a hash, and for a string that is no counter. A version must keep counting, even if a SET has begun it. */
@@ -138,15 +139,16 @@ static void note_missed_member(struct shard *shard, const struct arrival *a, int
     }
 }
 
+/* The context gets the dots of a message after its merge. So a write whose dot is there has come back, or has come for its ghost. */
 static void judge_members(struct shard *shard, const struct arrival *a, int64_t rule_ms) {
-    int64_t read_ms = moment_now(shard, a->key.hash).invalidated_ms;
-    for (const struct payload *p = a->values; p < a->values + a->count; p++)
-        if (is_late_for(p->clock, rule_ms, read_ms) && !context_has(&shard->context, p->dot))
-            note_missed_member(shard, a, clock_ms(p->clock) + rule_ms);
+    const struct moment now = moment_now(shard, a->key.hash), *undated = sorted_get(&stale_of(shard)->undated, a->key.hash);
+    for (const struct payload *p = a->values; p < a->values + a->count; p++) {
+        const struct moment *then = context_has(&shard->context, p->dot) ? undated : &now;
+        if (then && is_late_for(p->clock, rule_ms, then->invalidated_ms)) note_missed_member(shard, a, clock_ms(p->clock) + rule_ms);
+    }
 }
 
-/* The context gets the dots of a message after its merge. So a value whose dot is there has come back, or has come for its ghost.
- * The expiry of a SET has the clock of its value, and stands for it on the fast path of merges. */
+/* The expiry of a SET has the clock of its value, and stands for it on the fast path of merges. */
 static void judge_values(struct shard *shard, const struct arrival *a, int64_t rule_ms) {
     struct cache_keys *c = shard->config.cache_keys;
     const struct moment now = moment_now(shard, a->key.hash), *undated = sorted_get(&stale_of(shard)->undated, a->key.hash);
@@ -184,7 +186,7 @@ void cache_keys_arrived(struct shard *shard, const struct arrival *a) {
     int64_t rule_ms = rule_ms_of(shard, a->key.name);
     if (rule_ms && (is_entry_kind(kind) || kind == KIND_EXPIRY))
         judge_values(shard, a, rule_ms);
-    else if (rule_ms && (kind == KIND_MEMBER || kind == KIND_SCORED))
+    else if (rule_ms && is_member_kind(kind))
         judge_members(shard, a, rule_ms);
     else if (bytes_equal(a->key.name, bytes_str(INVALIDATION_KEY)))
         invalidation_arrived(shard, a);
@@ -207,12 +209,12 @@ void undated_fetch(struct shard *shard, uint64_t key_hash) {
     if (!sorted_get(&stale_of(shard)->undated, key_hash)) note_undated(shard, &(struct moment){.key_hash = key_hash});
 }
 
-/* A ghost in a delta has a clock and a name. If it is late, only its value can show a conflict. */
+/* A ghost in a delta has a clock and a name. If it is late, only its value can show a conflict, or name a member's entry. */
 void cache_keys_ghost_arrived(struct shard *shard, const struct bare_write *w) {
     struct moment now = moment_now(shard, w->key.hash);
     int64_t rule_ms = w->key.name.data ? rule_ms_of(shard, w->key.name) : 0;
-    if (!is_entry_kind(w->kind) || (w->key.name.data && !rule_ms)) return;
-    if (w->clock && is_late_for(w->clock, rule_ms, now.invalidated_ms))
+    if (!(is_entry_kind(w->kind) || is_member_kind(w->kind)) || (w->key.name.data && !rule_ms)) return;
+    if (is_entry_kind(w->kind) && w->clock && is_late_for(w->clock, rule_ms, now.invalidated_ms))
         delete_later(shard, w->key.hash, &shard->config.cache_keys->dropped);
     else if (is_late_for(w->clock, rule_ms, max_i64(now.arrived_ms, now.invalidated_ms)))
         note_undated(shard, &now);

@@ -69,8 +69,8 @@ void losers_joined(struct shard *shard, const struct handle *handle) {
 
 void losers_arrived(struct shard *shard, const struct arrival *a) {
     enum kind kind = kind_of(a->field_hash);
-    for (const struct payload *p = a->values; (kind == KIND_STRING || kind == KIND_FIELD) && p < a->values + a->count; p++)
-        last_deletes_judge(shard, a->key.hash, kind, p->dot, p->clock);
+    for (size_t i = 0; (kind == KIND_STRING || kind == KIND_FIELD) && i < a->count; i++)
+        last_deletes_judge(shard, a->key.hash, kind, a->values[i].dot, a->values[i].clock);
 }
 
 /* ---------------------------------------------------------------- after merges */

@@ -14,7 +14,7 @@ import pytest
 
 from connection import Connection, is_error
 from grammar import MAX, MIN, WAITS, Generator
-from servers import NO_DISK, REDIS_PROGRAMS, ROOT, SERVER, Cluster, Server, agree, connected, free_port, freeze, until
+from servers import KEYED, NO_DISK, REDIS_PROGRAMS, ROOT, SERVER, Cluster, Server, agree, connected, free_port, freeze, until
 from test_import import FAR_MS, LIBRARY, plain, run, status
 
 pytestmark = pytest.mark.long
@@ -351,7 +351,7 @@ def test_groups_voters_and_users_do_not_hinder_the_load():
     files["users.acl"] = b"user default on nopass ~* +@all -set -restore -rename\nuser app on >secret ~* +@all\n"
     with Moved(files, *LOGS, "--groups", "2", "--decided-keys", "lock:", "--voters", "3", "--voter", "yes", nodes=3) as cluster:
         cluster.own = {i: ["--group", group] for i, group in enumerate("aab")}
-        cluster.up("--aclfile", str(cluster.folder / "users.acl"), "--acl-replicate", "yes", "--new-cluster-ms", "1000")
+        cluster.up("--aclfile", str(cluster.folder / "users.acl"), "--acl-replicate", "yes", "--new-cluster-ms", "1000", *KEYED)
         connected(cluster.clients[:2])
         ask = Connection(cluster.ports[2]).ask
         until(lambda: [ask(b"get", key) for key in (b"lock:1", b"c", b"a")] == [b"1", b"1", None])

@@ -16,13 +16,13 @@ def test_the_old_node_follows_the_deletes_and_shows_only_the_keys_of_clients():
         new.set("cache:added", "fresh", nx=True)
         agree(clients)
         old.execute_command("DEBUG", "GOSSIP", "PAUSE")
-        old.mset({"cache:row": "stale", "cart": "kept"})
+        old.mset({"cache:row": "stale", "cart": "deleted", "user": "kept"})
         time.sleep(1.5)  # more than the rule's time
         new.delete("cache:row", "cart")
         old.execute_command("DEBUG", "GOSSIP", "RESUME")
         until(lambda: not old.exists("cache:row"))
         agree(clients)
         assert contents(old) == contents(new)
-        assert (sorted(old.keys()), old.dbsize()) == ([b"cache:added", b"cart"], 2)
+        assert (sorted(old.keys()), old.dbsize()) == ([b"cache:added", b"user"], 2)
         for info in old.info("gossip"), new.info("gossip"):
             assert (info["gossip_audit_mismatches"], info["gossip_messages_malformed"]) == (0, 0)
