@@ -107,7 +107,7 @@ def test_a_release_refuses_what_was_upgraded_and_leaves_it_whole(commit, known, 
 @pytest.mark.parametrize("commit, known, unready", [("b70f733", 1, "refused"), ("f74675ce", 2, "version")])
 def test_a_release_is_not_ready_in_an_upgraded_cluster_and_harms_no_member(commit, known, unready):
     old = release(commit)
-    with Nodes(SERVER, 2) as cluster:
+    with Nodes(SERVER, 2, *NO_DISK) as cluster:
         clients = cluster.clients()
         until(lambda: all(map(is_upgraded, clients)))
         clients[0].set("key", "value")

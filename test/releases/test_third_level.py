@@ -2,7 +2,7 @@
 import pytest
 from loads import PageLoad
 from nodes import LEVELS, Mixed, Nodes, each_release, is_upgraded, level, release, upgrade
-from servers import SERVER, agree, connected, until
+from servers import NO_DISK, SERVER, agree, connected, until
 from stores import connect, on_directory
 from voters import wipe
 
@@ -63,7 +63,7 @@ def test_f74675ce_at_an_address_that_was_silent_is_refused_and_keeps_its_data(ol
 
 @pytest.mark.older
 def test_a_group_of_f74675ce_is_not_ready_in_an_upgraded_cluster(old):
-    with Nodes(SERVER, 2, "--groups", "2", own=TWO_GROUPS) as cluster:
+    with Nodes(SERVER, 2, *NO_DISK, "--groups", "2", own=TWO_GROUPS) as cluster:
         until(lambda: levels(cluster) == {3} and cluster.readiness(0) == "ok")
         cluster.replace(1, old, loaded=False)
         until(lambda: cluster.readiness(1).startswith("version"))
