@@ -16,11 +16,11 @@ def test_the_old_node_follows_the_deletes_and_shows_only_the_keys_of_clients():
         new.set("cache:added", "fresh", nx=True)
         agree(clients)
         old.execute_command("DEBUG", "GOSSIP", "PAUSE")
-        old.mset({"cache:row": "stale", "cart": "deleted", "user": "kept"})
+        old.mset({"cache:row": "stale", "cache:late": "stale", "cart": "deleted", "user": "kept"})
         time.sleep(1.5)  # more than the rule's time
         new.delete("cache:row", "cart")
         old.execute_command("DEBUG", "GOSSIP", "RESUME")
-        until(lambda: not old.exists("cache:row"))
+        until(lambda: not old.exists("cache:row", "cache:late"))  # only cache-keys removes the second one
         agree(clients)
         assert contents(old) == contents(new)
         assert (sorted(old.keys()), old.dbsize()) == ([b"cache:added", b"user"], 2)

@@ -67,6 +67,7 @@ static bool may_cover(const struct call *call, size_t at) {
     return !atomic_load_explicit(&call->node->asks_by_default, memory_order_relaxed) || has_sess(call->argv[at]);
 }
 
+/* A call with one argument has no other key, even if its command takes many, as DEL does. */
 bool ask_may_cover(const struct call *call) {
     size_t only = call->argc == 2 ? 1 : command_specs(call->command)->only;
     return !only || only >= call->argc || may_cover(call, only);

@@ -318,8 +318,8 @@ void consensus_receive(struct voter *v, struct raft_message *message, const stru
 
 /* ------------------------------------------------------------- other events */
 
-/* Such a voter needs a new term. A joining member may have entries that it has sent and then lost, and would keep them in place of new
- * ones with the same index and term. */
+/* The only voter leads without an election, so it must raise its term itself. A crash may have lost entries that it has sent to a
+ * joining member. In the old term, that member would keep them in place of new entries with the same index. */
 static bool leads_at_once(const struct raft_log *l) {
     struct membership membership;
     membership_after(l, raft_log_last(l), &membership);
