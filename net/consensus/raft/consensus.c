@@ -323,9 +323,8 @@ void consensus_receive(struct voter *v, struct raft_message *message, const stru
 static bool leads_at_once(const struct raft_log *l) {
     struct membership membership;
     membership_after(l, raft_log_last(l), &membership);
-    for (const struct raft_member *member = membership.at; member < membership.at + membership.count; member++)
-        if (member->votes != (member->id == l->id)) return false;
-    return membership.count;
+    const struct raft_member *own = membership_find(&membership, l->id);
+    return own && own->votes && membership_voters(&membership) == 1;
 }
 
 void consensus_start(struct voter *v) {
