@@ -1,6 +1,11 @@
 # Builds the server. make help lists the common targets, and make help-all the others.
 MAKEFLAGS += --no-builtin-rules
-CC      ?= gcc
+# test/deps/gcc.sh puts GCC 16 there if the system's compiler is older.
+OWN_GCC := build/gcc
+ifeq ($(origin CC),default)
+CC       = $(or $(realpath $(OWN_GCC)/bin/gcc),cc)
+endif
+is_recent = printf '\043if __GNUC__ < 16 && __clang_major__ < 22\n\043error\n\043endif\n' | $(1) -E - >/dev/null 2>&1
 BUILD   ?= build
 # make run, make demo and make test set QUICK_BUILD, which halves the time to compile. TUNED=1 gives them the build of all other targets.
 ifneq ($(QUICK_BUILD),)
@@ -51,8 +56,10 @@ HTTP_LIBS = $(call libs,libmicrohttpd)
 TLS_LIBS = $(call libs,libssl)
 
 PKG_CFLAGS = $(call once,PKG_CFLAGS,$(patsubst -I%,-isystem %,$(shell $(PKG_CONFIG) --cflags $(PKGS) libcurl libmicrohttpd $(LUA) 2>/dev/null)) $(if $(RAFT_ROOT),-isystem $(RAFT_ROOT)/include))
+# Without this, GCC's {0} clears only the first member of a union. clang clears all of it.
+ZEROING  = $(if $(findstring clang,$(CC)),,-fzero-init-padding-bits=unions)
 # A fused multiply-add rounds differently, so nodes on arm64 would compute other scores than their peers.
-PLAIN_CFLAGS = -std=gnu17 -ffp-contract=off $(OPT) $(WARN) $(SANFLAGS) -pipe -I. -pthread -fPIE $(CPPFLAGS)
+PLAIN_CFLAGS = -std=gnu23 -ffp-contract=off $(ZEROING) $(OPT) $(WARN) $(SANFLAGS) -pipe -I. -pthread -fPIE $(CPPFLAGS)
 CFLAGS  = $(PLAIN_CFLAGS) -MMD -MP
 # LINK is for the user's flags to the linker.
 LINK    ?=
@@ -110,7 +117,7 @@ $(call obj,$(filter $(SERVING),$(NODE))): CFLAGS += $(if $(LTO),$(WHOLE) -ffat-l
 $(call obj,net/script/strings.c): CFLAGS += -fno-lto
 
 # Precompiled headers of libc save a fifth of the time to compile. Builds with LTO go without them, and so show a missing include.
-PRECOMPILES := $(and $(if $(LTO),,yes),$(filter cc gcc,$(firstword $(CC))))
+PRECOMPILES := $(and $(if $(LTO),,yes),$(filter cc gcc,$(notdir $(firstword $(CC)))))
 WITH_GNU_SOURCE = $(call once,WITH_GNU_SOURCE,$(shell grep -rls --include='*.c' '^.define _GNU_SOURCE' core lattice gossip persist net sim test))
 LIBC_HEADER = $(if $(and $(PRECOMPILES),$(filter-out $(WITH_GNU_SOURCE),$<)),-include $(OBJ)/libc.h)
 
@@ -130,7 +137,7 @@ programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the tuned serv
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
 provide = mkdir -p build && sh test/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh test/deps/headers.sh $(HEADERS) && sh test/deps/nng.sh $(NNG) && \
-    sh test/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
+    { $(call is_recent,$(CC)) || sh test/deps/gcc.sh $(OWN_GCC); } && sh test/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
 
 program-deps: # only what the server and the inspector need, and MORE_PACKAGES
 	@$(call provide,$(MORE_PACKAGES))
@@ -149,15 +156,13 @@ demo: program-deps ## show how a cluster gets through a partition, kill -9 and t
 clean: ## remove build/
 	rm -rf build
 
-# The page of http-port is put into the program as it is.
-$(call obj,net/http/files.c): $(wildcard net/http/page.*)
-
 # Names each of the libraries that is missing, and fails if one is.
 need = command -v pkg-config >/dev/null || { echo "missing program: pkg-config (Debian: pkgconf)" >&2; exit 1; }; \
     for library in $(1); do \
         $(PKG_CONFIG) --exists "$${library%:*}" || { echo "missing library: $${library%:*} (Debian: $${library\#*:})" >&2; failed=1; }; \
     done; [ -z "$$failed" ] || { echo "On Debian, make program-deps installs what is missing. Elsewhere, see net/docs/install.md." >&2; exit 1; }
 libraries:
+	@$(call is_recent,$(CC)) || { echo "anneal needs GCC 16 or clang 22, and $(CC) is older. Run make program-deps, or set CC." >&2; exit 1; }
 	@failed=; $(call need,$(LIBRARIES))
 nng-library:
 	@$(if $(and $(NNG_FILE),$(NNG_ROOT)$(filter %build/nng,$(NNG))),,echo "missing library: nng >= 1.10 in $(NNG)" \

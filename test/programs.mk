@@ -17,7 +17,7 @@ TESTS   := $(CORE_TESTS) $(LATTICE_TESTS) $(GOSSIP_TESTS) $(PERSIST_TESTS) $(NET
 
 # Fuzzing: the same sources by clang, with libFuzzer, in a folder of their own. One target a file.
 FUZZ    := build/fuzz
-FUZZ_CC := clang
+FUZZ_CC := clang-22
 FUZZ_SAN := -fsanitize=address,undefined -fno-sanitize-recover=all -fno-omit-frame-pointer
 FUZZ_TARGETS := numbers glob script texts rules table ranked records resp rdb rdb_file s3 session memcached rest commands wire liar settle keeper raft_log objects gossip leaf maelstrom
 FUZZ_SHARED := $(filter-out $(patsubst %,test/fuzz/%.c,$(FUZZ_TARGETS)),$(wildcard test/fuzz/*.c))
@@ -66,7 +66,7 @@ $(SUBSCRIBER): $(BUILD)/%: $(OBJ)/%.o $(call obj,net/peers/libc_compat.c)
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_STOCK_LIBS)
 $(BUILD)/%.so: %.c
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) -std=gnu17 -O2 $(WARN) -shared -fPIC $< -o $@
+	$(call run,link $@)$(CC) -std=gnu23 -O2 $(WARN) -shared -fPIC $< -o $@
 $(NET_TESTS): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(NODE) $(call sources,sim/recount))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
@@ -114,9 +114,8 @@ $(COUNTED)/costs: $(call obj,$(wildcard test/costs/*.c) $(filter-out $(COUNTED_F
 
 $(FUZZ)/obj/%.o: %.c
 	@mkdir -p $(@D)
-	$(call run,$(FUZZ_CC) $<)$(FUZZ_CC) $(filter-out $(SANFLAGS),$(CFLAGS)) $(FUZZ_SAN) -fsanitize=fuzzer-no-link $(PKG_CFLAGS) -c $< -o $@
+	$(call run,$(FUZZ_CC) $<)$(FUZZ_CC) $(filter-out $(SANFLAGS) $(ZEROING),$(CFLAGS)) $(FUZZ_SAN) -fsanitize=fuzzer-no-link $(PKG_CFLAGS) -c $< -o $@
 
-$(FUZZ)/obj/net/http/files.o: $(wildcard net/http/page.*)
 $(FUZZ)/maelstrom: $(patsubst %.c,$(FUZZ)/obj/%.o,$(filter-out $(OS_FILES),$(MAELSTROM_OWN)))
 $(FUZZ)/raft_log: $(patsubst %.c,$(FUZZ)/obj/%.o,$(call sources,sim/devices))
 $(FUZZ_BINARIES): $(FUZZ)/%: $(FUZZ)/obj/test/fuzz/%.o $(patsubst %.c,$(FUZZ)/obj/%.o,$(FUZZ_SOURCES))

@@ -43,7 +43,7 @@ lint: deps ## includes between folders, texts of planted faults, paths in commen
 	@$(PYTHON) -B test/faults/plant.py
 	@$(PYTHON) -B test/lint/command_names.py
 	@$(PYTHON) -B test/lint/paths.py
-	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) $(if $(DEEP),--deep) -- -std=gnu17 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
+	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) $(if $(DEEP),--deep) -- -std=gnu23 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
 
 lint-workflow: ## the GitHub workflow, by actionlint, which micromamba installs from conda-forge
 	@sh test/deps/conda.sh build/conda/actionlint actionlint || { [ $$? = 77 ] && echo "1 skipped: actionlint needs micromamba"; exit; }; \
@@ -105,7 +105,7 @@ maelstrom: deps ## run Maelstrom's workloads under partitions, with the project'
 	@$(PYTHON) -B test/maelstrom/run.py --binary $(BUILD)/anneal-maelstrom --seconds 15 --rate 150 --cut 4 --rounds 2 $(MAELSTROM_ARGS)
 
 contention: deps ## count the cache lines that threads share on the way of GET and SET
-	@$(MAKE) --no-print-directory -j$(JOBS) CC=gcc SAN=thread BUILD=build/thread build/thread/contention
+	@$(MAKE) --no-print-directory -j$(JOBS) SAN=thread BUILD=build/thread build/thread/contention
 	@build/thread/contention
 
 ##@ Tests of real nodes
@@ -187,7 +187,8 @@ test-kubernetes: deps ## the Helm chart against a real API server, and nodes wit
 	@$(PYTEST) test/kubernetes
 
 ARM64_ROOT := $(CURDIR)/build/sysroot-arm64
-ARM64_CC := aarch64-linux-gnu-gcc
+# Debian's cross gcc is too old for the sources, and only links.
+ARM64_CC := clang-22 --target=aarch64-linux-gnu
 ARM64_TESTS = $(addprefix build/arm64/test/unit/,$(filter $(or $(subst $(comma), ,$(ONLY)),%),$(notdir $(TESTS))))
 QEMU    := qemu-aarch64 -cpu neoverse-n1 -L $(ARM64_ROOT)
 test-arm64: program-deps ## cross-build for arm64, and run the unit tests under qemu-user; ONLY=core_%,persist_crc32c
@@ -207,8 +208,7 @@ fuzz-save: fuzz-build ## minimise the inputs that make fuzz has found into test/
 	@sh test/fuzz/save.sh $(FUZZ) $(or $(subst $(comma), ,$(ONLY)),$(FUZZ_TARGETS))
 
 fuzz-deps: deps
-	@sh test/deps/packages.sh clang
-	@sh test/deps/packages.sh libclang-rt-$$(clang -dumpversion | cut -d. -f1)-dev
+	@sh test/deps/packages.sh $(FUZZ_CC) libclang-rt-22-dev
 
 fuzz-build: $(FUZZ_BINARIES)
 

@@ -31,8 +31,11 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - name: Randomize addresses no more than the sanitizers of gcc 12 can bear
-        run: echo 28 >/proc/sys/vm/mmap_rnd_bits
+      - name: Install micromamba, by which make gets GCC 16
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
       - run: bash .ci/run
 
   hunt:
@@ -50,8 +53,14 @@ jobs:
       - uses: actions/checkout@v5
         with:
           fetch-depth: 0
-      - name: Randomize addresses no more than the sanitizers of clang 14 can bear
-        run: echo 28 >/proc/sys/vm/mmap_rnd_bits
+      - name: Install micromamba, by which make gets GCC 16
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - run: make hunt TIME="$HUNT_TIME"
         env:
           HUNT_TIME: ${{ inputs.time || '2h' }}

@@ -1,5 +1,7 @@
 #include "lattice/cache/shortcuts.h"
 
+#include <stdckdint.h>
+
 #include "lattice/cache/copied.h"
 #include "lattice/cache/unread.h"
 #include "lattice/storage/plain.h"
@@ -104,7 +106,7 @@ bool shortcut_increase(struct shard *shard, struct key_ref ref, __int128 by, int
 bool shortcut_add_integer(struct shard *shard, struct key_ref ref, struct key *key, int64_t by, int64_t now_ms, int64_t *sum) {
     struct plain plain;
     if (!plain_open(shard, ref, key, PLAIN_STRING, &plain) || !string_integer(shard, &plain.string.element, sum)) return false;
-    return !__builtin_add_overflow(*sum, by, sum) && increase(shard, &plain, fixed_from_i64(by), now_ms);
+    return !ckd_add(sum, *sum, by) && increase(shard, &plain, fixed_from_i64(by), now_ms);
 }
 
 /* ------------------------------------------------------------------ merges

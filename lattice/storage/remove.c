@@ -229,7 +229,7 @@ void remove_from_keys(struct shard *shard, const uint64_t *only, struct removal 
     ghosts_drop_all_if(shard, only, in_scope ? ghost_in_scope : NULL, &j, removal->gone, removal->arg);
 }
 
-bool dot_is_seen(struct dot dot, const void *arg) { return context_has(arg, dot); }
+bool dot_is_seen(struct dot dot, const void *context) { return context_has(context, dot); }
 bool dot_is_any(struct dot dot, const void *arg) { return (void)dot, (void)arg, true; }
 
 void key_drop_all(struct shard *shard, struct key *key, uint64_t key_hash, void (*clear)(struct shard *, struct handle *, void *),

@@ -1,5 +1,7 @@
 #include "net/import/forms.h"
 
+#include <stdckdint.h>
+
 #include "core/minmax.h"
 #include "net/import/lag.h"
 
@@ -44,8 +46,7 @@ enum time_unit { UNIX_MS = 0, SECONDS = 1, RELATIVE = 2 };
 static void make_unix_ms(struct form *f, size_t at, unsigned unit) {
     int64_t given, ms;
     if (at >= f->argc || !bytes_to_i64(f->argv[at], &given)) return;
-    if (__builtin_mul_overflow(given, unit & SECONDS ? 1000 : 1, &ms) || __builtin_add_overflow(ms, unit & RELATIVE ? f->now_ms : 0, &ms))
-        ms = given < 0 ? 1 : LAST_MS;
+    if (ckd_mul(&ms, given, unit & SECONDS ? 1000 : 1) || ckd_add(&ms, ms, unit & RELATIVE ? f->now_ms : 0)) ms = given < 0 ? 1 : LAST_MS;
     f->argv[at] = bytes_of(f->number, bytes_from_i64(min_i64(ms, LAST_MS), f->number));
     f->was_relative |= (unit & RELATIVE) != 0;
 }

@@ -2,6 +2,7 @@
  * not fit, slots go by the room that heavy slots and ghosts leave. Apart from its heavy slots, a group's slots count as evenly filled. */
 #include "net/slots/sizing.h"
 
+#include <stdckdint.h>
 #include <stdlib.h>
 
 #include "core/minmax.h"
@@ -24,7 +25,7 @@ static uint64_t room_of(const struct capacity *c) { return c->maxmemory ? memory
 /* Returns how much data, in keys of this size, the node can keep ghosts or an index for. */
 static uint64_t reach_of(const struct capacity *c, uint64_t bytes_a_key) {
     uint64_t keys = memory_of(c) / 4 * 3 / (c->ssd_bytes ? INDEX_BYTES : GHOST_BYTES), bytes;
-    if (!c->maxmemory || !bytes_a_key || __builtin_mul_overflow(keys, bytes_a_key, &bytes)) return SIZING_UNLIMITED;
+    if (!c->maxmemory || !bytes_a_key || ckd_mul(&bytes, keys, bytes_a_key)) return SIZING_UNLIMITED;
     return max_u64(bytes, memory_of(c));
 }
 

@@ -7,7 +7,7 @@ here=$(dirname "$0")
 . "$here/apt.sh"
 
 if [ "$(dpkg --print-architecture)" != arm64 ]; then sh "$here/packages.sh" gcc-aarch64-linux-gnu libc6-dev-arm64-cross; fi
-sh "$here/packages.sh" qemu-user
+sh "$here/packages.sh" qemu-user clang-22
 sh "$here/nng.sh" "$1/nng" arm64
 CC=aarch64-linux-gnu-gcc sh "$here/parsers.sh" "$1/headers" arm64
 [ -f "$1/done" ] && exit 0

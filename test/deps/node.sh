@@ -1,10 +1,11 @@
 #!/bin/sh
-# Installs the npm packages of a folder's package-lock.json into another folder, and Node if this machine has none.
+# Installs the npm packages of a folder's package-lock.json into another folder.
 set -eu
 lock=$1/package-lock.json
 prefix=$2
 
-command -v npm >/dev/null || sh "$(dirname "$0")/packages.sh" nodejs npm
+[ "$(node -p 'parseInt(process.versions.node)' 2>/dev/null || echo 0)" -ge 26 ] ||
+    { echo "These tests need Node.js 26 and its npm in PATH. Debian's is older; conda-forge has it as nodejs." >&2; exit 1; }
 cmp -s "$lock" "$prefix/done" && exit 0
 echo "installing the npm packages of $1 into $prefix"
 mkdir -p "$prefix"

@@ -34,8 +34,8 @@ if ! pkg-config --exists msgpack; then
     export PKG_CONFIG_PATH="$source${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
 fi
 # The settings of a make that calls this script (SAN, BUILD) are not meant for the release. Warnings of a newer compiler must not stop it.
-# Optimising would take longer than it saves in the tests.
-if ! env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s -C "$source" -j"${JOBS:-$(nproc)}" BUILD=build SAN= LTO= OPT=-O0 WARN= \
+# Optimising would take longer than it saves in the tests. Debian's gcc is the compiler that these releases were written for.
+if ! env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s -C "$source" -j"${JOBS:-$(nproc)}" CC=/usr/bin/gcc BUILD=build SAN= LTO= OPT=-O0 WARN= \
     build/anneal-server build/anneal-inspect >"$source/log" 2>&1; then
     tail -n 30 "$source/log" >&2
     echo "release.sh: release $1 could not be built" >&2

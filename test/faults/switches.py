@@ -78,7 +78,7 @@ def rewritten(text, numbered):
 
 
 def lines_with_errors(text):
-    command = f"cc -std=gnu17 -fsyntax-only -fno-diagnostics-show-caret {STRICT} -I. -Ibuild/nng/usr/include -Ibuild/headers/parsers/usr/include $(pkg-config --cflags lua5.1) -xc -"
+    command = f"cc -std=gnu23 -fsyntax-only -fno-diagnostics-show-caret {STRICT} -I. -Ibuild/nng/usr/include -Ibuild/headers/parsers/usr/include $(pkg-config --cflags lua5.1) -xc -"
     said = subprocess.run(command, shell=True, cwd=plant.ROOT, input=text, capture_output=True, text=True).stderr
     errors = re.findall(r"^.*: error: .*\n(?:.*in expansion of macro.*\n)*", said, re.M)
     return [[int(line) for line in re.findall(r"^<stdin>:(\d+)", error, re.M)] for error in errors]

@@ -22,7 +22,8 @@ import sys
 OLDER = pathlib.Path("test/lint/older.txt")
 STAMPS = pathlib.Path("build/lint")
 BATCH = 30
-SETTINGS = {"clang-format": ".clang-format", "clang-tidy": ".clang-tidy", "flake8": ".flake8"}
+TIDY = "clang-tidy-22"  # older ones cannot read C23
+SETTINGS = {"clang-format": ".clang-format", TIDY: ".clang-tidy", "flake8": ".flake8"}
 # Steps of the static analyzer in one function. Its own limit of 225,000 takes seven times as long.
 FEWER_PATHS = ["-Xclang", "-analyzer-config", "-Xclang", "max-nodes=10000"]
 # Huge pages for its heap save clang-tidy a tenth of its time.
@@ -47,7 +48,7 @@ def sources():
 def commands(path, flags):
     """The file goes after the first word. Each linter's name is also that of its Debian package."""
     if language(path) == "c":
-        return [("clang-tidy", "--quiet", "--", "-xc", *flags), ("clang-format", "--dry-run", "--Werror")]
+        return [(TIDY, "--quiet", "--", "-xc", *flags), ("clang-format", "--dry-run", "--Werror")]
     if language(path) == "python":
         return [("flake8", "--jobs=1")] + [("mypy", "--cache-dir=/dev/null")] * (path.parts[0] != "test")
     return [("shellcheck", "--format=gcc")]
@@ -75,7 +76,7 @@ def with_headers(path, found):
 @functools.cache
 def stamp_of(path, command):
     tool = command[0]
-    read = sorted(with_headers(path, set())) if tool == "clang-tidy" else [path]
+    read = sorted(with_headers(path, set())) if tool == TIDY else [path]
     read += [pathlib.Path(SETTINGS[tool])] if tool in SETTINGS else []
     digest = hashlib.sha256(repr((command, os.stat(shutil.which(tool)).st_mtime, [digest_of(file) for file in read])).encode())
     return STAMPS / f"{path}.{tool}", digest.hexdigest()
@@ -90,7 +91,7 @@ def batches(checks):
     """Starting a linter takes longer than checking most files. clang's analyzer keeps state between files, so each source runs alone."""
     shared = collections.defaultdict(list)
     for path, command in checks:
-        if command[0] == "clang-tidy" and path.suffix == ".c":
+        if command[0] == TIDY and path.suffix == ".c":
             yield [path], command
         else:
             shared[command].append(path)
@@ -136,7 +137,7 @@ def main():
         install(["clang-format"])
         return subprocess.run(["clang-format", "-i", *(path for path in new if language(path) == "c")]).returncode
     flags = args.flags + ([] if args.deep else FEWER_PATHS)
-    checks = [(path, command) for path in new for command in commands(path, flags) if not (args.quick and command[0] == "clang-tidy")]
+    checks = [(path, command) for path in new for command in commands(path, flags) if not (args.quick and command[0] == TIDY)]
     install({command[0] for _, command in checks})
     if args.install:
         return 0

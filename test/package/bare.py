@@ -71,6 +71,11 @@ class System:
             (self.root / "src" / name).parent.mkdir(parents=True, exist_ok=True)
             shutil.copy(ROOT / name, self.root / "src" / name, follow_symlinks=False)
 
+    def add_compiler(self):
+        """Puts GCC 16 where make would install it, since the system has no micromamba."""
+        subprocess.run(["sh", "test/deps/gcc.sh", KEPT / "gcc"], cwd=ROOT, check=True)
+        shutil.copytree(KEPT / "gcc", self.root / "src/build/gcc", symlinks=True)
+
     def packages(self):
         """The megabytes of each installed package, as apt counts them."""
         rows = [line.split() for line in self.run("dpkg-query -W -f '${db:Status-Status} ${Package} ${Installed-Size}\n'").splitlines()]

@@ -34,6 +34,7 @@ def add_user(system):
 def test_make_run_serves_and_installs_little(suite, user):
     with bare.system(suite) as system:
         system.clone()
+        system.add_compiler()
         if user != "root":
             add_user(system)
         before, services, port, began = system.packages(), system.enabled_services(), first_port(), time.monotonic()

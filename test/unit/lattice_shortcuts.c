@@ -1,4 +1,6 @@
 /* The shortcuts of writes (cache/shortcuts.h) against the long way, which a shard takes while a client watches one of its keys. */
+#include <stdckdint.h>
+
 #include "lattice/cache/shortcuts.h"
 #include "lattice/shard.h"
 #include "test/unit/lattice_nodes.h"
@@ -62,7 +64,7 @@ static void add_integer(int at, struct key_ref key) {
     int64_t by = (int64_t)rng_next(&rng), sum = 0, wanted = 0;
     by >>= rng_below(&rng, 64);
     bool is_integer = !there || bytes_to_i64(key_string(node[at], there, &scratch), &wanted);
-    enum status status = !is_integer ? STATUS_ERR_INVALID : __builtin_add_overflow(wanted, by, &wanted) ? STATUS_ERR_OVERFLOW : STATUS_OK;
+    enum status status = !is_integer ? STATUS_ERR_INVALID : ckd_add(&wanted, wanted, by) ? STATUS_ERR_OVERFLOW : STATUS_OK;
     assert_int_equal(shard_add_integer(node[at], key, there, by, now, &sum), status);
     assert_int_equal(sum, status == STATUS_OK ? wanted : 0);
 }

@@ -28,7 +28,7 @@ struct shown_cluster {
 };
 
 /* Returns false if the call is parked. */
-bool shards_look(struct call *call, struct shown_cluster *out) MUST_CHECK;
+bool shards_look(struct call *call, struct shown_cluster *c) MUST_CHECK;
 void shards_fini(struct shown_cluster *c);
 
 /* The nodes that are ready, for the commands by which clients find one: SENTINEL and CLUSTER. */

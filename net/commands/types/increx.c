@@ -3,6 +3,8 @@
  * This node checks the bounds against the sum that it knows, and writes what is left of the increment as INCRBY does. So concurrent
  * increments all count, and together they may pass a bound. Integers, too, are computed as fixed-point numbers, in which they cannot
  * overflow. */
+#include <stdckdint.h>
+
 #include "lattice/values/fixed.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"
@@ -101,7 +103,7 @@ static bool read_counter(struct call *call, const struct place *place, bool deci
 /* Shortens or lengthens the increment so that it leads from `value` to `bound`. */
 static bool saturate(struct call *call, struct increx *n, __int128 value, __int128 bound) {
     int64_t whole = 0;
-    bool fits = bound != NO_BOUND && bound != -NO_BOUND && !__builtin_sub_overflow(bound, value, &n->by);
+    bool fits = bound != NO_BOUND && bound != -NO_BOUND && !ckd_sub(&n->by, bound, value);
     if (n->decimal) return fits || call_fail(call, "ERR applied increment would be Infinity");
     return (fits && fixed_to_i64(n->by, &whole)) || call_fail(call, "ERR applied increment would overflow");
 }
@@ -139,7 +141,7 @@ static void cmd_increx(struct call *call) {
     if (!read_increment(call, &n)) return;
     struct place place = call_place(call, call->argv[1]);
     if (!read_counter(call, &place, n.decimal, &value)) return;
-    if (call_fail_if(call, __builtin_add_overflow(value, n.by, &sum), "ERR increment would produce NaN or Infinity")) return;
+    if (call_fail_if(call, ckd_add(&sum, value, n.by), "ERR increment would produce NaN or Infinity")) return;
     bool within = sum >= n.lower && sum <= n.upper;
     if (!within && !n.saturate) {
         reply_pair(call->out, n.decimal, value, 0);
