@@ -46,7 +46,7 @@ const struct library libraries[] = {
     {"--cache", "cacheops", "cache-keys cacheops:\nmaxmemory-policy volatile-lru\n",
      "~cacheops:* +get +setex +del +unlink +sadd +smembers +sunion +keys +evalsha +script|load +flushdb"},
     {"--cache", "keyv", "cache-keys keyv:\nmaxmemory-policy allkeys-lru\n",
-     "~keyv:* +get +mget +set +unlink +exists +scan +multi +exec +client|setinfo"},
+     "~keyv:* +get +mget +set +unlink +exists +scan +multi +exec +info +client|setinfo"},
     {"--cache", "nextjs", "cache-keys next: except next:__*\nmaxmemory-policy volatile-lru\n",
      "~next:* +get +set +unlink +hset +hmget +hscan +hdel +client|setinfo"},
     {0},

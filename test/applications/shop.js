@@ -2,7 +2,8 @@
 "use strict";
 const express = require("express");
 const session = require("express-session");
-const { RedisStore } = require("connect-redis");
+// connect-redis offers its name only to import, which ignores NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const { createClient } = require("redis");
 
 // Starts a web server whose sessions are on the node with this port. Returns its address, and its client of the node.

@@ -19,6 +19,7 @@ class Library:
     in_scripts: str = ""  # the rights that only its scripts use
     hides_errors: bool = False  # its site cannot tell that an invalidation has failed
     loses_tags: bool = False  # of an entry that is filled while an invalidation runs, also on one Redis
+    names_keys: bool = False  # it invalidates only by DEL and SET, which win without cache-keys
 
     def __post_init__(self):
         row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
@@ -46,7 +47,7 @@ class Library:
 
 LIBRARIES = {library.name: library for library in [
     Library("wordpress", "WordPress", "wordpress", ("delete", "overwrite"), ("alloptions", "flush"), in_scripts="+scan"),
-    Library("mediawiki", "MediaWiki", "mediawiki.php", ("tombstone", "delete"), ("tags",)),
+    Library("mediawiki", "MediaWiki", "mediawiki.php", ("tombstone", "delete"), ("tags",), names_keys=True),
     Library("laravel", "Laravel", "laravel.php", ("delete", "overwrite", "tags"), in_scripts="+exists"),
     Library("symfony", "Symfony", "symfony.php", ("delete", "overwrite", "tags", "pattern"), in_scripts="+get +del +sscan +sunionstore"),
     Library("rails", "Rails", "rails.ru", ("delete", "overwrite", "pattern")),

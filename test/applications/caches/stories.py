@@ -74,15 +74,15 @@ def check_acl(store, library):
     expect("needless rights", {rule for rule in library.acl.split() if rule[0] == "+"} - sent - set(library.in_scripts.split()), set())
 
 
-def stale_without_rule(shop, batches):
-    """Shows that the story can fail."""
+def stale_without_rule(shop, library, batches):
+    """Shows that the story can fail, unless the library names each key that it invalidates."""
     for client in shop.store.clients.values():
         client.ask_all([["CONFIG", "SET", "cache-keys", ""]])
     counts = {}
     for rows in batches:
         change_behind_partition(shop, rows)
         counts[rows[0].way] = max(stale(shop, rows, 1, REGIONS).values(), default=0)
-    assert any(counts.values()), "nothing is stale even without the rule"
+    expect(f"whether rows are stale without the rule, in {counts}", any(counts.values()), not library.names_keys)
     return ", ".join(f"{way} {count}" for way, count in counts.items())
 
 
@@ -101,7 +101,7 @@ def tell(store, library):
     if isinstance(store, shops.Redis):
         return f"none of {ITEMS} rows is stale after {', '.join(ways)}"
     check_acl(store, library)
-    return f"none of {ITEMS} rows is stale after a partition; without the rule: {stale_without_rule(shop, [*map(new_rows, ways)])}"
+    return f"none of {ITEMS} rows is stale after a partition; without the rule: {stale_without_rule(shop, library, [*map(new_rows, ways)])}"
 
 
 def run(library, on_redis):

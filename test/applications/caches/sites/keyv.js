@@ -18,7 +18,8 @@ const site = {
   invalidate: {delete: id => cache.delete(`item:${id}`), overwrite: fill, flush: () => cache.clear()},
   async others() {
     await cache.setMany([{key: 'a', value: 1}, {key: 'b', value: 5}]);
-    return await cache.has('a') && String(await cache.getMany(['a', 'b'])) === '1,5';
+    // Only the store's own has sends EXISTS.
+    return await cache.has('a') && await cache.store.has('a') && String(await cache.getMany(['a', 'b'])) === '1,5';
   },
 };
 

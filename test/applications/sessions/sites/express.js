@@ -5,7 +5,8 @@ const { setTimeout: sleep } = require("node:timers/promises");
 const { promisify } = require("node:util");
 const express = require("express");
 const session = require("express-session");
-const { RedisStore } = require("connect-redis");
+// connect-redis offers its name only to import, which ignores NODE_PATH.
+const { RedisStore } = require(`${process.env.NODE_PATH}/connect-redis/dist/connect-redis.js`);
 const { createClient } = require("redis");
 
 const { STORE_URL, STORE_CA, ROLLING_MS } = process.env;
