@@ -17,7 +17,7 @@ class Server(servers.Server):
         super().__init__(name, patience_s=120)
 
     def wrapper(self) -> list[str]:
-        return ["valgrind", "--tool=callgrind", "--instr-atstart=no", "--callgrind-out-file=" + os.path.join(self.folder, "counts")]
+        return [*servers.CALLGRIND, "--instr-atstart=no", "--callgrind-out-file=" + os.path.join(self.folder, "counts")]
 
     def control(self, *words: str) -> None:
         subprocess.run(["vgdb", f"--pid={self.process.pid}", *words], check=True, capture_output=True, timeout=120)

@@ -15,6 +15,8 @@ ANNEAL = os.environ.get("ANNEAL_SERVER", "build/anneal-server")
 for _name in [name for name in os.environ if name.startswith("AWS_")]:
     del os.environ[_name]
 os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
+# nng spins while it closes a socket. With valgrind's usual scheduler, it starves the thread that it waits for.
+CALLGRIND = ["valgrind", "--tool=callgrind", "--fair-sched=yes"]
 NO_DISK = ["--save", "", "--appendonly", "no"]  # for anneal and Redis alike; a benchmark's own options come later
 REDIS = ["--bind", "127.0.0.1", *NO_DISK, "--repl-diskless-sync-delay", "0"]
 
