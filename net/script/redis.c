@@ -102,7 +102,7 @@ static int redis_log(lua_State *L) {
     if (count < 2) return raise_text(L, "redis.log() requires two arguments or more.");
     if (!lua_isnumber(L, 1)) return raise_text(L, "First argument must be a number (log level).");
     lua_Number level = lua_tonumber(L, 1);
-    if (!(level >= LOG_DEBUG && level <= LOG_WARNING)) return raise_text(L, "Invalid log level.");
+    if (!(level >= (int)LOG_DEBUG && level <= (int)LOG_WARNING)) return raise_text(L, "Invalid log level.");
     struct buf *text = &vm_of(L)->text;
     text->len = 0;
     for (int i = 2; i <= count && text->len < LOG_LINE_MAX; i++) {
@@ -127,8 +127,8 @@ enum { REPL_NONE, REPL_AOF, REPL_SLAVE, REPL_ALL }; /* REPL_REPLICA is another n
 static int redis_set_repl(lua_State *L) {
     if (lua_gettop(L) != 1) return raise_text(L, "redis.set_repl() requires one argument.");
     lua_Number flags = lua_tonumber(L, 1);
-    if (!(flags >= REPL_NONE && flags <= REPL_ALL)) return raise_text(L, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
-    if (flags != REPL_ALL) return raise_text(L, "redis.set_repl: every write goes to all nodes here, so only redis.REPL_ALL is possible.");
+    if (!(flags >= (int)REPL_NONE && flags <= (int)REPL_ALL)) return raise_text(L, "Invalid replication flags. Use REPL_AOF, REPL_REPLICA, REPL_ALL or REPL_NONE.");
+    if (flags != (int)REPL_ALL) return raise_text(L, "redis.set_repl: every write goes to all nodes here, so only redis.REPL_ALL is possible.");
     return 0;
 }
 

@@ -228,7 +228,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
 static void seed_dependency(struct dependency d, enum side side) {
     struct buf item = {0}, processes = {0}, seed = {0};
     dependency_pack(&item, &processes, &d);
-    const uint8_t before[] = {ASK + MEMBER, 1, (uint8_t)(2 * FORGE + side), LEAF_ORDER, (uint8_t)item.len};
+    const uint8_t before[] = {ASK + (int)MEMBER, 1, (uint8_t)(2 * FORGE + side), LEAF_ORDER, (uint8_t)item.len};
     const uint8_t after[] = {2 * SETTLE, 2 * (side == LEAF ? SETTLE : CUT), 2 * WAIT, 150, 2 * SETTLE, 2 * WAIT, 9, ASK, 0, 2 * SETTLE, ASK,
                              3};
     buf_put(&seed, before, sizeof before);
