@@ -18,6 +18,7 @@ struct moment {
     uint64_t key_hash;
     int64_t arrived_ms; /* 0: the node did not serve yet */
     int64_t invalidated_ms;
+    struct dot first; /* for a set, the first of one writer's members that came as ghosts. Its earlier ones are judged already */
 };
 
 struct stale_key {
@@ -98,7 +99,9 @@ void cache_keys_delete_stale(struct shard *shard, int64_t now_ms) {
 static struct moment moment_now(const struct shard *shard, uint64_t key_hash) {
     const struct cache_keys *c = shard->config.cache_keys;
     int64_t invalidated_ms = c->invalidated_ms, now_ms = max_i64(replication_of(shard)->merged_ms, invalidated_ms - INVALIDATION_AHEAD_MS);
-    return (struct moment){key_hash, c->serves ? now_ms : 0, c->serves && c->drops_all_late ? now_ms : min_i64(invalidated_ms, now_ms)};
+    return (struct moment){.key_hash = key_hash,
+                           .arrived_ms = c->serves ? now_ms : 0,
+                           .invalidated_ms = c->serves && c->drops_all_late ? now_ms : min_i64(invalidated_ms, now_ms)};
 }
 
 /* Writes to a migrating key wait until all members have its copy, so that is never late. */
@@ -139,12 +142,23 @@ static void note_missed_member(struct shard *shard, const struct arrival *a, int
     }
 }
 
+/* When this writer's ghosts of members came. NULL: none has. */
+static struct moment *undated_members(const struct shard *shard, uint64_t key_hash, struct dot by) {
+    const struct sorted *undated = &stale_of(shard)->undated;
+    if (!undated->count) return NULL;
+    struct sorted_at at = sorted_find(undated, key_hash);
+    for (struct moment *one; (one = sorted_with(undated, at, key_hash)); at.at++)
+        if (one->first.v && dot_replica(one->first) == dot_replica(by)) return one;
+    return NULL;
+}
+
 /* The context gets the dots of a message after its merge. So a write whose dot is there has come back, or has come for its ghost. */
 static void judge_members(struct shard *shard, const struct arrival *a, int64_t rule_ms) {
-    const struct moment now = moment_now(shard, a->key.hash), *undated = sorted_get(&stale_of(shard)->undated, a->key.hash);
+    const struct moment now = moment_now(shard, a->key.hash);
     for (const struct payload *p = a->values; p < a->values + a->count; p++) {
-        const struct moment *then = context_has(&shard->context, p->dot) ? undated : &now;
-        if (then && is_late_for(p->clock, rule_ms, then->invalidated_ms)) note_missed_member(shard, a, clock_ms(p->clock) + rule_ms);
+        const struct moment *then = context_has(&shard->context, p->dot) ? undated_members(shard, a->key.hash, p->dot) : &now;
+        if (!then || dot_counter(p->dot) < dot_counter(then->first)) continue;
+        if (is_late_for(p->clock, rule_ms, then->invalidated_ms)) note_missed_member(shard, a, clock_ms(p->clock) + rule_ms);
     }
 }
 
@@ -194,19 +208,20 @@ void cache_keys_arrived(struct shard *shard, const struct arrival *a) {
 
 /* --------------------------------------------------------------------- ghosts */
 
-static void note_undated(struct shard *shard, const struct moment *now) {
+static void note_undated(struct shard *shard, struct moment now) {
     struct sorted *undated = &stale_of(shard)->undated;
-    struct moment *known = sorted_get(undated, now->key_hash);
-    undated->width = sizeof *now;
+    struct moment *known = now.first.v ? undated_members(shard, now.key_hash, now.first) : sorted_get(undated, now.key_hash);
+    undated->width = sizeof now;
+    if (known && dot_counter(known->first) < dot_counter(now.first)) now.first = known->first;
     if (known)
-        *known = *now;
+        *known = now;
     else
-        sorted_add(undated, now, &shard->aside);
+        sorted_add(undated, &now, &shard->aside);
     shard->config.cache_keys->has_undated = true;
 }
 
 void undated_fetch(struct shard *shard, uint64_t key_hash) {
-    if (!sorted_get(&stale_of(shard)->undated, key_hash)) note_undated(shard, &(struct moment){.key_hash = key_hash});
+    if (!sorted_get(&stale_of(shard)->undated, key_hash)) note_undated(shard, (struct moment){.key_hash = key_hash});
 }
 
 /* A ghost in a delta has a clock and a name. If it is late, only its value can show a conflict, or name a member's entry. */
@@ -214,10 +229,11 @@ void cache_keys_ghost_arrived(struct shard *shard, const struct bare_write *w) {
     struct moment now = moment_now(shard, w->key.hash);
     int64_t rule_ms = w->key.name.data ? rule_ms_of(shard, w->key.name) : 0;
     if (!(is_entry_kind(w->kind) || is_member_kind(w->kind)) || (w->key.name.data && !rule_ms)) return;
+    if (is_member_kind(w->kind)) now.first = w->dot;
     if (is_entry_kind(w->kind) && w->clock && is_late_for(w->clock, rule_ms, now.invalidated_ms))
         delete_later(shard, w->key.hash, &shard->config.cache_keys->dropped);
     else if (is_late_for(w->clock, rule_ms, max_i64(now.arrived_ms, now.invalidated_ms)))
-        note_undated(shard, &now);
+        note_undated(shard, now);
 }
 
 bool shard_next_undated(struct shard *shard, uint64_t *key_hash) {

@@ -261,6 +261,12 @@ static void a_late_member_on_an_ssd_drops_its_entry(void **state) {
     assert_int_equal(play(3503878641, "cache-keys c:").stale, 0);
 }
 
+/* In this run, a restarted node gets a set's new member as a ghost, and then the whole set. */
+static void earlier_members_of_such_a_set_keep_their_entries(void **state) {
+    (void)state;
+    assert_int_equal(play(3693831821, "cache-keys c:").cold, 0);
+}
+
 static void without_the_rule_a_partition_leaves_stale_fills(void **state) {
     (void)state;
     for (uint64_t i = 0; i < STYLES; i++) /* flushes are rare, so a run may have none that races */
@@ -272,6 +278,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(no_fill_outlives_an_invalidation_and_restarts_keep_the_cache_warm),
         cmocka_unit_test(a_late_member_on_an_ssd_drops_its_entry),
+        cmocka_unit_test(earlier_members_of_such_a_set_keep_their_entries),
         cmocka_unit_test(without_the_rule_a_partition_leaves_stale_fills),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
