@@ -128,8 +128,9 @@ bool pairs_next(const struct pairs *p, uint64_t *rank, struct pair *out) {
 static void rewrite_with(struct pairs *p, uint64_t start, size_t at, struct pair pair, struct mem_account *account) {
     struct pair all[BLOCK_PAIRS_MAX + 1];
     size_t count = pairs_count(p) ? take_block(p, start, all, account) : 0;
-    memmove(all + at + 1, all + at, (count++ - at) * sizeof *all);
+    if (at < count) memmove(all + at + 1, all + at, (count - at) * sizeof *all);
     all[at] = pair;
+    count++;
     size_t half = count > BLOCK_PAIRS_MAX ? count / 2 : 0;
     if (half) add_block(p, start, all, half, account);
     add_block(p, start + half, all + half, count - half, account);
