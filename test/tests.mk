@@ -188,7 +188,7 @@ test-kubernetes: deps ## the Helm chart against a real API server, and nodes wit
 
 ARM64_ROOT := $(CURDIR)/build/sysroot-arm64
 # Debian's cross gcc is too old for the sources, and only links.
-ARM64_CC := clang-22 --target=aarch64-linux-gnu
+ARM64_CC := clang-22 --target=aarch64-linux-gnu --gcc-toolchain=/usr
 ARM64_TESTS = $(addprefix build/arm64/test/unit/,$(filter $(or $(subst $(comma), ,$(ONLY)),%),$(notdir $(TESTS))))
 QEMU    := qemu-aarch64 -cpu neoverse-n1 -L $(ARM64_ROOT)
 test-arm64: program-deps ## cross-build for arm64, and run the unit tests under qemu-user; ONLY=core_%,persist_crc32c

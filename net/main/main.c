@@ -298,7 +298,8 @@ static int take_signals(void) {
 }
 
 static bool is_supervised(const struct app *a) {
-    enum { NO, SYSTEMD, AUTO } who = config_integer(a->config, OPTION_SUPERVISED);
+    enum { NO, SYSTEMD, AUTO };
+    int64_t who = config_integer(a->config, OPTION_SUPERVISED);
     return who == SYSTEMD || (who == AUTO && daemon_is_supervised());
 }
 
