@@ -86,6 +86,7 @@ void state_reset(struct state *s);
 void state_image(struct state *s, struct bytes payload, struct tally *tally);
 void state_piece(struct state *s, struct bytes payload, bool last, struct tally *tally);
 void state_deltas(struct state *s, struct bytes payload, struct tally *tally);
+struct replay state_replay(const struct state *s);
 /* The shard of an image. False if the message is no image. */
 bool state_image_shard(const struct state *s, struct bytes payload, uint32_t *shard);
 uint64_t state_keys(const struct state *s, int64_t now_ms);

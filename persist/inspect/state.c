@@ -60,9 +60,13 @@ void state_reset(struct state *s) {
 
 enum form { WHOLE, PIECE, LAST_PIECE };
 
+struct replay state_replay(const struct state *s) {
+    return (struct replay){.shards = s->shards, .shard_count = s->shard_count, .replicas = s->replicas};
+}
+
 static void read_image(struct state *s, struct bytes payload, enum form form, struct tally *tally) {
     struct replay_counts counts = {0};
-    struct replay_sink sink = {.to = {.shards = s->shards, .shard_count = s->shard_count, .replicas = s->replicas}, .now_ms = s->now_ms, .counts = &counts};
+    struct replay_sink sink = {.to = state_replay(s), .now_ms = s->now_ms, .counts = &counts};
     if (form == WHOLE) replay_read_image(&sink, payload);
     else replay_read_piece(&sink, &s->pieces, payload, form == LAST_PIECE);
     tally->images += counts.images;
@@ -112,7 +116,7 @@ void state_deltas(struct state *s, struct bytes payload, struct tally *tally) {
         tally->gaps += status == STATUS_ERR_GAP;
         if (status != STATUS_OK && status != STATUS_ERR_GAP) reader.bad = true;
     }
-    if (has_values) replay_read_values(&(struct replay_sink){.to = {.shards = s->shards, .shard_count = s->shard_count, .replicas = s->replicas}}, &reader);
+    if (has_values) replay_read_values(&(struct replay_sink){.to = state_replay(s)}, &reader);
     *(reader.bad ? &tally->malformed : &tally->messages) += 1;
     wire_close(&reader);
 }

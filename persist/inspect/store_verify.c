@@ -193,7 +193,7 @@ static void read_segment(struct reading *r, struct item *item) {
 static void refill_from(struct reading *r, struct item *item, const bool *shards) {
     struct state *s = &r->state;
     struct replay_counts counts = {0};
-    struct replay_sink sink = {.to = {.shards = s->shards, .shard_count = s->shard_count, .replicas = s->replicas}, .now_ms = s->now_ms, .counts = &counts, .bases = &s->bases, .only_fills = shards};
+    struct replay_sink sink = {.to = state_replay(s), .now_ms = s->now_ms, .counts = &counts, .bases = &s->bases, .only_fills = shards};
     struct store_request request;
     struct object object;
     struct segment_head head;
