@@ -22,7 +22,7 @@
 #define RUNNERS 3U
 
 enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_RULE_CHANGE, PART_RUNNERS, PART_VOTING = PART_RUNNERS + RUNNERS };
-_Static_assert(PART_VOTING + VOTING_PARTS <= TRIAL_CLIENTS_PART, "each thread is a part");
+_Static_assert(PART_VOTING + (int)VOTING_PARTS <= TRIAL_CLIENTS_PART, "each thread is a part");
 
 void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
 
@@ -354,7 +354,7 @@ static int64_t move(struct trial *t, uint32_t index) {
 static int64_t step_voting(struct trial *t, uint32_t index, unsigned part) {
     struct voting *v = t->servers[index].voting;
     int64_t next_us = voting_step(v, (enum voting_part)(part - PART_VOTING));
-    if (part == PART_VOTING + VOTING_WRITER && voter_will_sync(v->voter)) world_begin_sync(t->world, index, part);
+    if (part == PART_VOTING + (int)VOTING_WRITER && voter_will_sync(v->voter)) world_begin_sync(t->world, index, part);
     return next_us;
 }
 

@@ -20,7 +20,7 @@ static void add_key(struct edge *e) {
                            .is_secret = !kinds[kind].stale_ms,
                            .may_vanish = e->is_flushing,
                            .count = 1,
-                           .versions = {{BY_DEL, VERSION_DONE}}};
+                           .versions = {{.kind = BY_DEL, .state = VERSION_DONE}}};
     snprintf(k->name, sizeof k->name, "%s:%u", kinds[kind].prefix, k->number);
     k->database = edge_draw(e, 2) ? 0 : edge_draw(e, DATABASES + !!e->swarm->voters);
     k->shape = edge_draw(e, 3) ? (enum shape)edge_draw(e, SHAPES) : SHAPE_KEYS;
