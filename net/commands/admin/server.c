@@ -9,6 +9,7 @@
 #include "net/clients/events.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/role.h"
+#include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
 #include "net/commands/engine/secrets.h"
 #include "core/glob.h"
@@ -202,6 +203,9 @@ static void cmd_shutdown(struct call *call) {
     atomic_store(&h->no_last_save, nosave);
     if (now) turn_off(h, OPTION_SHUTDOWN_TIMEOUT, "0");
     if (force) turn_off(h, OPTION_STOP_WRITES_ON_BGSAVE_ERROR, "no");
+    /* Here, so that the log names the command before another thread logs the stop. */
+    if (!call->session->wait.is_audited) audit_note(call, "");
+    call->session->wait.is_audited = true;
     h->ports.shutdown(h->ports.arg);
     call->session->closing = true;
 }
