@@ -453,6 +453,7 @@ static bool is_fetched_instead(struct shard *shard, const struct eviction *how, 
 
 /* Deletes any evicted key, or by EVICT_TTL the one of some that expires first. */
 static bool delete_ghosts(struct shard *shard, const struct eviction *how, struct rng *rng, int64_t now_ms) {
+    if (shard_evicted_count(shard) <= how->ghosts_allowed) return false;
     if (how->by == EVICT_UNUSED && !shard->spill && !how->fetches) return delete_unused(shard, how, true, now_ms);
     uint64_t hashes[SAMPLES], best = 0, least = UINT64_MAX;
     size_t count = shard_lacked_keys(shard, rng_next(rng), hashes, SAMPLES);

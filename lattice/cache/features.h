@@ -89,6 +89,7 @@ struct eviction {
     bool culls_first;            /* with `culls`: before all in-memory keys, since the index of spilled keys fills the node */
     struct spill_news *news;     /* for EVICT_SPILL */
     bool keeps_names;            /* for EVICT_SPILL: an observer's keys keep their names in memory, as evicted keys do */
+    uint64_t ghosts_allowed;     /* for EVICT_GHOSTS: a shard keeps so many */
     /* For EVICT_GHOSTS: asks for the value of a key that is in use, and keeps it. If it returns false or is NULL, the key may be
      * deleted. */
     bool (*fetches)(void *arg, uint64_t key_hash);

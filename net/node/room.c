@@ -385,6 +385,7 @@ static bool fetch_ghost(void *arg, uint64_t key_hash) {
 static void delete_ghosts(struct node *node, uint64_t allowed, struct eviction how, struct rng *rng) {
     struct ghost_search search = {node, (uint32_t)rng_below(rng, node->shard_count)};
     how.how = EVICT_GHOSTS;
+    how.ghosts_allowed = allowed / node->shard_count; /* a shard with few ghosts may have only hot ones */
     how.is_pinned = ghost_is_pinned;
     how.arg = &search;
     for (uint32_t vain = 0; atomic_load_explicit(&node->memory.ghosts, memory_order_relaxed) > allowed && vain < VAIN_MOST;) {

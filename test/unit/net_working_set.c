@@ -141,20 +141,36 @@ TEST(logins_just_before_a_partition_is_noticed_stay_on_small_peers) {
 
 static bool wants_all(const void *arg, struct bytes name) { return (void)arg, (void)name, true; }
 
+static void drop_values(struct home *h) {
+    struct eviction all = {.how = EVICT_VALUES, .trust = TRUST_SENT};
+    struct rng rng;
+    rng_seed(&rng, 1);
+    for (uint32_t i = 0; i < h->node->shard_count; i++) {
+        node_lock(h->node, i);
+        while (shard_evict(h->node->shards[i], &all, &rng, UINT32_MAX, node_now(h->node).wall_ms)) continue;
+        node_unlock(h->node, i);
+    }
+    atomic_store(&h->node->room.stays_empty, true);
+    room_follow(h->node);
+}
+
+TEST(sessions_that_a_peer_reads_stay_while_another_shard_has_too_many_ghosts) {
+    open_all(4, FULL("allkeys-lru"), FULL("allkeys-lru"), NULL);
+    for (int i = 0; i < 20; i++) store(a, "{used}", i, LARGE, "");
+    for (int i = 0; i < 4000; i++) ask(a, "HSET {cold}%d field%d x%0100d", i / 10, i, 0);
+    for (int i = 0; i < 100; i++) step();
+    drop_values(b);
+    for (int i = 0; !atomic_load(&b->node->room.loss_us); i++) store(b, "{cold}page", i, LARGE, "");
+    step();
+    for (int i = 0; i < 20; i++) assert_true(hits(a, "{used}", i));
+}
+
 static void drop_pages_on_a_and_b(const char *third) {
     open_all(1, FULL("allkeys-lru"), FULL("allkeys-lru"), third);
     store_pages(0, 300);
     for (int i = 0; i < 100; i++) step();
-    for (struct home *h = a; h <= b; h++) {
-        struct eviction all = {.how = EVICT_VALUES, .trust = TRUST_SENT};
-        struct rng rng;
-        rng_seed(&rng, 1);
-        node_lock(h->node, 0);
-        while (shard_evict(h->node->shards[0], &all, &rng, UINT32_MAX, node_now(h->node).wall_ms)) continue;
-        node_unlock(h->node, 0);
-        atomic_store(&h->node->room.stays_empty, true);
-        room_follow(h->node);
-    }
+    drop_values(a);
+    drop_values(b);
 }
 
 static size_t count_filtered(void) {
@@ -269,6 +285,7 @@ int main(void) {
         CASE(hot_keys_and_locks_do_not_make_other_keys_old),
         CASE(lru_keeps_popular_pages_among_single_reads_and_then_follows_a_new_working_set),
         CASE(lfu_keeps_hot_pages_through_a_scan),
+        CASE(sessions_that_a_peer_reads_stay_while_another_shard_has_too_many_ghosts),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
