@@ -1,5 +1,6 @@
 /* Reads that wait for their fetches, or for earlier replies (../local_commands.h). */
 #include "net/clients/session.h"
+#include "net/commands/engine/on_leaf.h"
 #include "net/leaf/copies/reads.h"
 #include "net/routing/routing.h"
 
@@ -169,6 +170,7 @@ static enum local_outcome resume(void *state, void *handle, struct call *call) {
     struct copies *all = state;
     struct held_read *held = handle;
     if (held->open) return LOCAL_WAITS;
+    copied_key.needs_member = false;
     if (reads_run(all, call, held)) {
         if (!held->is_miss) lanes_add(&all->hits, 1);
         return LOCAL_ANSWERED;
@@ -176,7 +178,9 @@ static enum local_outcome resume(void *state, void *handle, struct call *call) {
     if (held->is_miss) return LOCAL_FORWARD;
     count_miss(all);
     if (!held->is_behind || !visit_keys(all, call, has_leased_value, held)) return LOCAL_FORWARD;
-    return awaits_leased_copy(all, call, held) ? LOCAL_WAITS : LOCAL_LEASES;
+    if (awaits_leased_copy(all, call, held)) return LOCAL_WAITS;
+    /* Unless the handler has asked for a lease, the copy was invalid, and the driver's thread may have renewed it since. */
+    return !copied_key.needs_member && reads_run(all, call, held) ? LOCAL_ANSWERED : LOCAL_LEASES;
 }
 
 static bool prefetch(void *state, const struct call *call, const struct key_use *use) {
