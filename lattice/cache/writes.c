@@ -2,6 +2,7 @@
 
 #include <math.h>
 
+#include "core/hot.h"
 #include "core/minmax.h"
 #include "lattice/cache/awaited.h"
 #include "lattice/cache/deleted.h"
@@ -23,7 +24,7 @@ struct key *shard_peek_hash(struct shard *shard, uint64_t key_hash, int64_t now_
     return key ? shard_peek(shard, (struct key_ref){key_name(key), key_hash}, now_ms) : NULL;
 }
 
-struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
+INLINED struct key *shard_find(struct shard *shard, struct key_ref ref, int64_t now_ms) {
     struct key *key = shard_peek(shard, ref, now_ms);
     if (key)
         key_used(shard, key, ref.hash);

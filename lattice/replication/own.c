@@ -41,7 +41,7 @@ static __attribute__((noinline)) uint64_t apply_next(struct context *c, uint32_t
     return n;
 }
 
-uint64_t next_dot(struct shard *shard, int64_t now_ms) {
+INLINED uint64_t next_dot(struct shard *shard, int64_t now_ms) {
     shard_assert_held(shard);
     struct context *c = &shard->context;
     bool is_first = c->applied.count && c->applied.at->replica == self_of(shard);
@@ -219,7 +219,7 @@ void shard_log_add(struct shard *shard, const struct record *record) {
     if (log_is_long(shard)) cut_log(shard);
 }
 
-void log_key_write(struct shard *shard, uint64_t n, uint64_t key_hash, enum kind kind) {
+INLINED void log_key_write(struct shard *shard, uint64_t n, uint64_t key_hash, enum kind kind) {
     struct shard_replication *r = replication_of(shard);
     if (r->removed && r->removed->count) {
         log_mutation(shard, n, key_hash, kind, (struct bytes){0});

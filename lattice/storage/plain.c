@@ -2,6 +2,7 @@
 
 #include <assert.h>
 
+#include "core/hot.h"
 #include "lattice/values/element.h"
 
 static void add_to_cell(struct shard *shard, uint64_t key_hash, uint64_t field_hash, uint64_t by) {
@@ -24,7 +25,7 @@ static inline uint64_t count_change(struct shard *shard, uint64_t key_hash, uint
 static const struct sibling *sibling_in(const struct view *view) { return view->element.sibling_count ? &view->one : NULL; }
 static int64_t time_of(const struct sibling *expiry) { return expiry ? expiry_time(expiry->data) : EXPIRY_NEVER; }
 
-static void count_expiry(struct shard *shard, const struct plain *plain, const struct sibling *is) {
+static INLINED void count_expiry(struct shard *shard, const struct plain *plain, const struct sibling *is) {
     const struct sibling *was = sibling_in(&plain->expiry);
     count_change(shard, plain->ref.hash, KIND_EXPIRY, was, is);
     if (!was != !is) shard->expiring += is ? 1 : UINT64_MAX;

@@ -151,7 +151,7 @@ struct unsettled {
     uint64_t request_tag;
 };
 
-void session_unsettled(struct session *s, struct buf *out, size_t from, size_t to) {
+INLINED void session_unsettled(struct session *s, struct buf *out, size_t from, size_t to) {
     s->unsettled.replies = out;
     if (!s->unsettled.writes && !s->unsettled.awaits_commit) return;
     s->unsettled.awaits_commit = false;
