@@ -88,7 +88,7 @@
     X("final-deletes", FINAL_DELETES, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 1, 315360000, "",                                   \
       "keys that stay deleted for some seconds, even if they are written again; a rename, removing the last element and an expiry in the past "      \
       "count as deletes; rules are PREFIX SECONDS or match PATTERN SECONDS, each with any number of except PATTERN, such as: sess: 86400 except "    \
-      "*_LOCK cart: 3600; empty: a concurrent write brings a deleted key back")                                                                      \
+      "*_LOCK cart: 3600; empty: a later write can create a deleted key anew")                                                                      \
     X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_AUTO, "match *[Ss][Ee][Ss][Ss]*", 1, 60000, "",         \
       "keys that are looked up on peers after a local miss, with rules as in final-deletes, such as: sess: except *_LOCK match cart:*:items 5; a "   \
       "number limits the wait in milliseconds, which otherwise adapts to the round-trip time; empty: none")                                          \
