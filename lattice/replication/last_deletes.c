@@ -283,11 +283,13 @@ static bool may_be_updated(enum kind kind, uint64_t clock) {
 }
 
 void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, struct dot dot, uint64_t clock) {
-    const struct merge_source *source = &deletes_of(shard)->source;
-    bool is_new = !source->applied || !context_has(&shard->context, dot); /* an answer may have the deleted value */
+    struct merge_source source = deletes_of(shard)->source;
+    bool is_new = !source.applied || !context_has(&shard->context, dot); /* an answer may have the deleted value */
+    /* A fetched value comes without its sender's clock, and its ghost has been judged by that. */
+    if (!source.clock) source.clock = clock;
     if (!clock)
         ghost_arrives(shard, key_hash, kind, dot);
-    else if (arrives_void(shard, source, key_hash, kind, dot, clock) || was_void_as_ghost(shard, key_hash, kind, dot, clock))
+    else if (arrives_void(shard, &source, key_hash, kind, dot, clock) || was_void_as_ghost(shard, key_hash, kind, dot, clock))
         note_void(shard, key_hash, dot, clock);
     else if (may_be_updated(kind, clock) && is_new)
         note_reborn(shard, key_hash);
@@ -332,7 +334,12 @@ static void judge_ghosts(struct shard *shard, struct judging *j) {
 }
 
 void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word, bool may_have_values) {
-    if (before_ms_in(word) > replication_of(shard)->merged_ms + CLOCK_AHEAD_MS_MAX) return; /* the deleting node's clock is wrong */
+    if (before_ms_in(word) > replication_of(shard)->merged_ms + CLOCK_AHEAD_MS_MAX) { /* one of the two clocks is wrong */
+        /* Peers take a clock that is so close for right (clocks_agree), so this node's later writes must not look older. */
+        if (clock_ms(shard->clock) + MARKS_PAUSE_MS > before_ms_in(word))
+            shard->clock = max_u64(shard->clock, (uint64_t)before_ms_in(word) << 16);
+        return;
+    }
     last_deletes_add(shard, key_hash, dot, word);
     if (!may_have_values && shard_is_whole(shard)) return;
     struct key *key = shard_key_by_hash(shard, key_hash);

@@ -185,7 +185,8 @@ ACCEPTED = [
     ("Redis stores the last count in a HyperLogLog; reads write nothing here", False,
      lambda c, a, b: isinstance(a, bytes) and isinstance(b, bytes) and a[:4] == b"HYLL" and len(a) > 16 and a[15] & 128 and a[:8] + a[16:] == b[:8] + b[16:]),
     ("Redis does not say which key a PFMERGE without sources has", False,
-     lambda c, a, b: c[:2] == [b"COMMAND", b"GETKEYS"] and c[2].upper() == b"PFMERGE" and len(c) == 4 and a == c[3:] and is_error(b)),
+     lambda c, a, b: c[0] == b"COMMAND" and len(c) == 4 and c[2].upper() == b"PFMERGE" and is_error(b)
+     and a == {b"GETKEYS": c[3:], b"GETKEYSANDFLAGS": [[c[3], [b"+RW", b"+access", b"+insert"]]]}.get(c[1])),
     ("DUMP writes plain forms here, and compact or compressed ones there", False,
      lambda c, a, b: c[0] == b"DUMP" and none_is_error(a, b) and a and b and a[-10:-8] == b[-10:-8]),
     ("Redis may keep a node of its radix tree for entries that are gone", False,

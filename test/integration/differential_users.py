@@ -103,8 +103,10 @@ def meaning(user):
 
 def has_other_keys_in_redis(command):
     """Of several STOREs only the last key is written, and needs a right; Redis asks for the first. It asks for none at all when PFMERGE
-    has no sources."""
+    has no sources. It takes the value of a malformed COUNT for the word STREAMS."""
     words = [word.upper() for word in without_script(command)]
+    if words[0] in (b"XREAD", b"XREADGROUP") and (b"COUNT", b"STREAMS") in zip(words, words[1:]):
+        return True
     return words.count(b"STORE") + words.count(b"STOREDIST") > 1 or (words[0] == b"PFMERGE" and len(words) == 2)
 
 
