@@ -21,10 +21,11 @@ static inline __attribute__((always_inline)) bool ask_may_be_new(const struct ca
     return recent_has(&call->node->new_keys, call->first_ref.hash, call->now_ms, ASK_NEW_MS_MOST);
 }
 
-/* A key that exists may be outdated if a far peer has just created it, or if a question for it is under way. */
+/* A key that exists may be outdated if a far peer has just created it, or if a question for it is under way. A leaf may have seen the key
+ * in an earlier answer, so its read must ask before monotonic.h finds that write missing. */
 static inline __attribute__((always_inline)) bool ask_trusts_hit(const struct call *call) {
     const struct session *s = call->session;
-    if (!s || s->wait.reason || s->lookahead || call->has_missed) return false;
+    if (!s || s->wait.reason || s->lookahead || s->dependencies || call->has_missed) return false;
     return atomic_load_explicit(&call->node->farthest_peer, memory_order_relaxed) == PEER_NEAR || !ask_may_be_new(call);
 }
 
