@@ -137,6 +137,7 @@ static void run_seed(struct run *r) {
     check_ended(r);
     if (!r->failed && r->swarm.stores) check_comes_back(r);
     verdicts_last(r);
+    if (!r->failed && r->swarm.drills) drills_prepare(r);
     world_clear_up(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world); i++)
         if (world_node(r->world, i)) on_restart(r, i, WORLD_DOWN);

@@ -202,6 +202,10 @@ static void revert_process(struct run *r) {
     r->counts.reverts++;
 }
 
+void drills_prepare(struct run *r) {
+    if (r->swarm.dead && !serves_within(r, 0, 1)) forget_the_dead(r);
+}
+
 void drills_check(struct run *r) {
     const struct swarm *s = &r->swarm;
     uint32_t index = any_node(r);

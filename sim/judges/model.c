@@ -298,6 +298,14 @@ static bool was_removed(const struct model *m, size_t number) {
     return a->outdated || races_eviction(m, a);
 }
 
+void model_outdate_replaced(struct model *m, uint32_t key, struct model_seen at) {
+    for (size_t n = 0; n < m->of_key[key].count; n++) {
+        size_t number = m->of_key[key].at[n].number;
+        struct model_op *op = &m->ops[number];
+        op->outdated |= op->kind == MODEL_SET && op->at.node == at.node && op->at.incarnation == at.incarnation && was_removed(m, number);
+    }
+}
+
 const struct model_op *model_unfounded(struct model *m, const struct model_cut *cut, const struct model_seen *claims, uint32_t count,
                                        const struct model_cut *claimed_upto) {
     for (size_t i = 0; i < m->count; i++) {

@@ -84,6 +84,8 @@ void model_drop(struct model *m, const struct model_op *like);
 
 /* The SET with this key and dot is older than a concurrent DEL. */
 void model_outdate(struct model *m, uint32_t key, struct model_seen at);
+/* The write `at` has removed a loser. Like any write, it also removes its replica's earlier SETs, which must have been replaced. */
+void model_outdate_replaced(struct model *m, uint32_t key, struct model_seen at);
 
 /* The writes to one shard that a node has applied. */
 struct model_cut {
