@@ -182,17 +182,19 @@ static bool is_racing_update(const struct shard *shard, const struct last_delete
     return is_far || after_ms < 0 || after_ms > 2 * (int64_t)DELETE_MARGIN_MS;
 }
 
-/* A sender whose clock is far behind the delete's has refused to adopt that clock, so its later writes would look older. */
-static bool clocks_agree(const struct merge_source *source, const struct last_delete *one) {
-    return !source->clock || clock_ms(source->clock) + MARKS_PAUSE_MS > before_ms_in(one->word);
+/* A sender whose clock is far behind the delete's has refused to adopt that clock, so its later writes would look older.
+ * A sender that has kept such a value beside the delete has found that out about the value's writer. */
+static bool clocks_agree(const struct merge_source *source, const struct last_delete *one, uint64_t of_value) {
+    uint64_t clock = source->is_peer && source->applied && is_within(one->dot, source->applied) ? of_value : source->clock;
+    return !clock || clock_ms(clock) + MARKS_PAUSE_MS > before_ms_in(one->word);
 }
 
 static bool arrives_void(const struct shard *shard, const struct merge_source *source, uint64_t key_hash, enum kind kind, struct dot dot,
                          uint64_t clock) {
     const struct delete_ring *rings = deletes_of(shard)->rings;
     const struct last_delete *del = ring_find(&rings[0], key_hash), *evicted = ring_find(&rings[1], key_hash);
-    if (evicted && is_older(evicted, kind, clock) && clocks_agree(source, evicted)) return true;
-    if (!del || is_older(del, kind, clock)) return del && clocks_agree(source, del);
+    if (evicted && is_older(evicted, kind, clock) && clocks_agree(source, evicted, clock)) return true;
+    if (!del || is_older(del, kind, clock)) return del && clocks_agree(source, del, clock);
     if (!source->is_peer || del->is_reborn || !is_racing_update(shard, del, dot, clock)) return false;
     return source->applied ? !is_within(del->dot, source->applied) : clock_ms(clock) < before_ms_in(del->word) + MARKS_PAUSE_MS;
 }
