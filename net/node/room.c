@@ -414,11 +414,11 @@ static void drop_expired(struct node *node, uint64_t most, uint64_t kept) {
     for (uint64_t over; (over = expired_over(node, most, kept)) && expire_early(node, over + MEM_STEP);) {}
 }
 
-/* Expired counters get no ghosts. Where they fill the budget, each write would search them again. */
-static void evict_expired(struct node *node, uint64_t most, uint64_t kept) {
+/* Expired counters get no ghosts. Where they fill the budget, each write would search them again, so a vain search begins a pause. */
+static void evict_expired(struct node *node, uint64_t most, uint64_t kept, bool skips_pause) {
     struct rng rng;
     int64_t began_us = node_now(node).mono_us;
-    if (began_us < atomic_load(&node->room.expired_again_us)) return;
+    if (!skips_pause && began_us < atomic_load(&node->room.expired_again_us)) return;
     rng_seed(&rng, atomic_fetch_add_explicit(&node->room.rounds, 1, memory_order_relaxed));
     for (uint32_t vain = 0; vain < VAIN_MOST && expired_over(node, most, kept);) {
         uint32_t shard = (uint32_t)rng_below(&rng, node->shard_count);
@@ -441,8 +441,9 @@ static void limit_expired(struct node *node, uint64_t most, uint32_t policy) {
         drop_expired(node, most, node->tier && policy == ROOM_NOEVICTION && tier_takes_more(node->tier) ? budget : kept); /* the SSD is only late */
         return;
     }
-    if (expired_over(node, most, budget_bytes(node))) evict_expired(node, most, budget_bytes(node));
-    if (company == COMPANY_CUT_OFF) drop_expired(node, most, budget);
+    bool would_drop = company == COMPANY_CUT_OFF && expired_over(node, most, budget); /* keys with values may have expired during a pause */
+    if (expired_over(node, most, budget_bytes(node))) evict_expired(node, most, budget_bytes(node), would_drop);
+    if (would_drop) drop_expired(node, most, budget);
 }
 
 #define USES_US 800000      /* after a start, or when the larger nodes have gone away, peers have so long to tell which of their keys are used */

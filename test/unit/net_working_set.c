@@ -8,7 +8,7 @@ enum { LOGINS = 20, PAGES = 5, LARGE = 1100, SMALL = 600 }; /* among equal peers
 
 static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];
 
-static struct home *frozen; /* NULL, or c */
+static struct home *frozen; /* NULL, or the last node */
 static bool skips_ticks;
 
 static void step(void) {
@@ -268,6 +268,34 @@ TEST(lfu_keeps_hot_pages_through_a_scan) {
     read_regulars(a);
 }
 
+static void expire_at(struct home *h, int64_t wall_ms) {
+    clock_us += (wall_ms - node_now(h->node).wall_ms) * 1000;
+    for (int slice = 0; slice < 20; slice++) node_expire(h->node, 0, 1);
+    room_follow(h->node);
+}
+
+/* The first keys to expire are ghosts, so the search for their values is in vain. */
+TEST(a_small_node_in_a_partition_evicts_the_values_of_expired_keys_before_it_removes_keys) {
+    open_all(4, FULL("allkeys-lru"), "", NULL);
+    int64_t end_ms = node_now(a->node).wall_ms + 20000;
+    for (int i = 0; i < 2000; i++) ask(b, "SET ghost%d x%0*d PXAT %lld", i, SMALL, 0, (long long)end_ms);
+    for (int i = 0; i < 100; i++) step();
+    drop_values(a);
+    for (int i = 0; i < 2000; i++) {
+        ask(a, "SET value%d x%0*d PXAT %lld", i, SMALL, 0, (long long)end_ms + 1);
+        if (i % LOGINS == 0) step();
+    }
+    for (int i = 0; i < 100; i++) step();
+    frozen = b;
+    for (int i = 0; i < 400; i++) step();
+    assert_int_equal(gossip_company(a->node->gossip), COMPANY_CUT_OFF);
+    expire_at(a, end_ms);
+    assert_int_equal(atomic_load(&a->node->memory.held_keys), 2000);
+    expire_at(a, end_ms + 1);
+    assert_int_equal(atomic_load(&a->node->expire.early), 0);
+    assert_true(budget_held_bytes(a->node) > budget_for_expired(a->node));
+}
+
 #define CASE(name) cmocka_unit_test_teardown(name, close_all)
 
 int main(void) {
@@ -286,6 +314,7 @@ int main(void) {
         CASE(lru_keeps_popular_pages_among_single_reads_and_then_follows_a_new_working_set),
         CASE(lfu_keeps_hot_pages_through_a_scan),
         CASE(sessions_that_a_peer_reads_stay_while_another_shard_has_too_many_ghosts),
+        CASE(a_small_node_in_a_partition_evicts_the_values_of_expired_keys_before_it_removes_keys),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
