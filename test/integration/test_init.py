@@ -95,7 +95,7 @@ def test_a_library_with_locks_gets_its_voters(tmp_path):
         shop.follow(shop.steps)
         admin = shop.client(EU)
         until(lambda: admin.info("decided")["decided_voters_up"] == 3 and admin.info("decided")["decided_available"], 60)
-        assert "rules=decided" in admin.execute_command("ANNEAL", "KEY", "rails:lock:1")[1]
+        until(lambda: "rules=decided" in admin.execute_command("ANNEAL", "KEY", "rails:lock:1")[1], 60)  # the first leader logs the rule
 
 
 @pytest.mark.long
