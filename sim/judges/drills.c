@@ -114,6 +114,14 @@ static bool serves_within(struct run *r, uint32_t index, int64_t us) {
     return s.is_ready;
 }
 
+/* Writes of another region may still be on their way to the peers that a new node copies, above all if it was their relay. */
+static uint32_t nearest_peer(const struct run *r, uint32_t index) {
+    uint32_t count = world_node_count(r->world);
+    for (uint32_t peer = (index + 1) % count; peer != index; peer = (peer + 1) % count)
+        if (swarm_region(&r->swarm, peer) == swarm_region(&r->swarm, index)) return peer;
+    return (index + 1) % count;
+}
+
 /* A node that has its own data, or those of the object store, may serve them in a partition. */
 static void start_node_again(struct run *r, uint32_t index) {
     const struct swarm *s = &r->swarm;
@@ -123,7 +131,7 @@ static void start_node_again(struct run *r, uint32_t index) {
         world_lose(r->world, index, down_us);
     else
         world_crash(r->world, index, down_us);
-    use_keys(r, (index + 1) % world_node_count(r->world), "start", count, true);
+    use_keys(r, nearest_peer(r, index), "start", count, true);
     if (is_cut_off) {
         world_isolate(r->world, index);
         if (serves_within(r, index, down_us + up_to(r, 90 * SECOND_US)))
