@@ -182,11 +182,14 @@ static bool is_racing_update(const struct shard *shard, const struct last_delete
     return is_far || after_ms < 0 || after_ms > 2 * (int64_t)DELETE_MARGIN_MS;
 }
 
+static bool sender_has(const struct merge_source *source, struct dot dot) { return source->applied && is_within(dot, source->applied); }
+static bool is_far_behind(uint64_t clock, uint64_t word) { return clock_ms(clock) + MARKS_PAUSE_MS <= before_ms_in(word); }
+
 /* A sender whose clock is far behind the delete's has refused to adopt that clock, so its later writes would look older.
  * A sender that has kept such a value beside the delete has found that out about the value's writer. */
 static bool clocks_agree(const struct merge_source *source, const struct last_delete *one, uint64_t of_value) {
-    uint64_t clock = source->is_peer && source->applied && is_within(one->dot, source->applied) ? of_value : source->clock;
-    return !clock || clock_ms(clock) + MARKS_PAUSE_MS > before_ms_in(one->word);
+    uint64_t clock = source->is_peer && sender_has(source, one->dot) ? of_value : source->clock;
+    return !clock || !is_far_behind(clock, one->word);
 }
 
 static bool arrives_void(const struct shard *shard, const struct merge_source *source, uint64_t key_hash, enum kind kind, struct dot dot,
@@ -298,7 +301,6 @@ void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, 
 }
 
 static bool is_register(enum kind kind) { return kind == KIND_STRING || kind == KIND_FIELD; }
-static bool sender_has(const struct merge_source *source, struct dot dot) { return source->applied && is_within(dot, source->applied); }
 
 /* For an update that is here before the delete. Its own node knows that it had not seen the delete. Other nodes trust a sender that has
  * both, since the update may be of a newer value. */
@@ -338,8 +340,7 @@ static void judge_ghosts(struct shard *shard, struct judging *j) {
 void last_deletes_learn(struct shard *shard, uint64_t key_hash, struct dot dot, uint64_t word, bool may_have_values) {
     if (before_ms_in(word) > replication_of(shard)->merged_ms + CLOCK_AHEAD_MS_MAX) { /* one of the two clocks is wrong */
         /* Peers take a clock that is so close for right (clocks_agree), so this node's later writes must not look older. */
-        if (clock_ms(shard->clock) + MARKS_PAUSE_MS > before_ms_in(word))
-            shard->clock = max_u64(shard->clock, (uint64_t)before_ms_in(word) << 16);
+        if (!is_far_behind(shard->clock, word)) shard->clock = max_u64(shard->clock, (uint64_t)before_ms_in(word) << 16);
         return;
     }
     last_deletes_add(shard, key_hash, dot, word);

@@ -58,12 +58,16 @@ static void note_outdated(struct run *r, const struct node *node, const struct m
         if (m->is_outdated) model_outdate(r->model, key, (struct model_seen){m->by.node, m->by.incarnation, m->counter});
 }
 
+static void note_loser(struct run *r, const struct node *node, const struct mutation *m) {
+    uint32_t key = model_key_of(r, node, m->key);
+    if (key != MODEL_KEYS) model_outdate_replaced(r->model, key, (struct model_seen){m->by.node, m->by.incarnation, m->counter});
+}
+
 void removals_note(struct run *r, const struct node *node, const struct mutation *m) {
     struct model_seen seen[ORIGINS_MAX];
     if (m->cause == CAUSE_RESYNC && m->deletes && was_ever_deleted(m)) note_repeated_delete(r, node, m);
     if (m->deleted_ms) note_outdated(r, node, m);
-    if (m->cause == CAUSE_LOSER && m->sets && model_key_of(r, node, m->key) != MODEL_KEYS)
-        model_outdate_replaced(r->model, model_key_of(r, node, m->key), (struct model_seen){m->by.node, m->by.incarnation, m->counter});
+    if (m->cause == CAUSE_LOSER && m->sets) note_loser(r, node, m);
     if (m->cause != CAUSE_EVICTION || !swarm_deletes(&r->swarm)) return;
     struct model_op op = {MODEL_DEL, model_key_of(r, node, m->key), .shard = m->shard, .seen = seen, .evicts = true};
     r->counts.evictions++;

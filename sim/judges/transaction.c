@@ -84,8 +84,8 @@ static bool read_triple(struct run *r, uint32_t index, struct bytes reply, const
     const char *keys[] = {t->string, t->hash, t->sorted};
     for (int i = 0; i < 3; i++) has_lost = has_lost || (!*texts[i] && far_value_is_away(r, index, keys[i]));
     if (has_lost) return false;
-    bool lacks_only_string = strcmp(texts[0], texts[1]) != 0 && *texts[1] && strcmp(texts[1], texts[2]) == 0;
-    if (excuse(EXCUSE_STRING_OF_TRANSACTION, lacks_only_string && journal_has_outdated(world_process(r->world, index), key_of(r, index, t->string)))) {
+    bool only_string_differs = strcmp(texts[0], texts[1]) != 0 && *texts[1] && strcmp(texts[1], texts[2]) == 0;
+    if (excuse(EXCUSE_STRING_OF_TRANSACTION, only_string_differs && journal_has_outdated(world_process(r->world, index), key_of(r, index, t->string)))) {
         r->first_triple++;
         return false;
     }
