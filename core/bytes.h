@@ -29,6 +29,8 @@ int bytes_compare(struct bytes a, struct bytes b);
 bool bytes_is(struct bytes a, const char *word);
 /* Strict signed decimal as Redis reads it: no spaces, no leading '+' or zeros. */
 bool bytes_to_i64(struct bytes a, int64_t *out);
+/* Reads the whole text as strtod does: "" is 0, and 1e999 is infinity. False: it is not a number. */
+bool bytes_strtod(struct bytes text, double *out);
 /* Takes the next word of a text whose words are separated by spaces. It is empty at the end. */
 struct bytes bytes_take_word(struct bytes *text);
 /* Writes the decimal digits of value, without a terminating 0, and returns how many there are. `out` has room for 24 bytes. */

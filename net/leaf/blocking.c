@@ -4,7 +4,7 @@
 
 static int64_t parse_us(struct bytes number, double unit_us) {
     double units;
-    if (!number.len || !call_strtod(number, &units) || !(units >= 0)) return 0;
+    if (!number.len || !bytes_strtod(number, &units) || !(units >= 0)) return 0;
     double us = units * unit_us;
     return (int64_t)(us > 0 && us < UNLIMITED_US ? us + 1 : UNLIMITED_US);
 }

@@ -249,22 +249,8 @@ enum status call_decimal(struct bytes text, __int128 *out) {
     return call_is_infinite(text) ? STATUS_ERR_OVERFLOW : fixed_parse(text, out);
 }
 
-#define DOUBLE_TEXT_MAX 512u
-
-bool call_strtod(struct bytes text, double *out) {
-    char copy[DOUBLE_TEXT_MAX + 1], *end;
-    int64_t whole;
-    errno = 0;
-    if (bytes_to_i64(text, &whole)) return *out = (double)whole, true; /* rounds as strtod does, in a fifth of the time */
-    if (text.len > DOUBLE_TEXT_MAX) return false;
-    if (text.len) memcpy(copy, text.data, text.len);
-    copy[text.len] = 0;
-    *out = strtod(copy, &end) + 0.0; /* -0 is 0 */
-    return end == copy + text.len && !isnan(*out);
-}
-
 bool call_double(struct bytes text, double *out) {
-    if (!text.len || isspace(text.data[0]) || !call_strtod(text, out)) return false;
+    if (!text.len || isspace(text.data[0]) || !bytes_strtod(text, out)) return false;
     return errno != ERANGE || !(isinf(*out) || *out == 0);
 }
 

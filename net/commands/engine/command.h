@@ -416,9 +416,7 @@ static inline bool call_grew_long(const struct call *call, size_t start, size_t 
  * counter. Appends no error. */
 enum status call_decimal(struct bytes text, __int128 *out) MUST_CHECK;
 bool call_is_infinite(struct bytes text);
-/* Reads the whole text as strtod does: "" is 0, and 1e999 is infinity. False: it is not a number. Appends no error. */
-bool call_strtod(struct bytes text, double *out);
-/* The same, but refuses "", " 1", and numbers that are too large or too small for a double. Appends no error. */
+/* As bytes_strtod, but refuses "", " 1", and numbers that are too large or too small for a double. Appends no error. */
 bool call_double(struct bytes text, double *out);
 /* Replies with the error, and returns false. */
 static inline bool call_fail(struct call *call, const char *error) {

@@ -49,7 +49,7 @@ bool call_deadline(struct call *call, struct bytes timeout, int64_t now_us, int6
 
 bool call_deadline_s(struct call *call, struct bytes timeout, int64_t now_us, int64_t *deadline_us) {
     double seconds;
-    if (!timeout.len || timeout.data[0] == ' ' || !call_strtod(timeout, &seconds) || isnan(seconds))
+    if (!timeout.len || timeout.data[0] == ' ' || !bytes_strtod(timeout, &seconds) || isnan(seconds))
         return call_fail(call, "ERR timeout is not a float or out of range");
     double ms = ceil(seconds * 1000);
     if (ms >= (double)INT64_MAX) return call_fail(call, "ERR timeout is out of range");

@@ -6,7 +6,7 @@
 #include <math.h>
 #include <stdlib.h>
 
-#include "net/commands/engine/command.h"
+#include "core/mem.h"
 #include "net/commands/rdb/rdb_source.h"
 
 #define TEXT_BYTES_MAX (UINT64_C(1) << 29)
@@ -246,7 +246,7 @@ static double take_score_text(struct rdb_source *s) {
     double score = 0;
     unsigned len = take_byte(s);
     if (len >= 254) return len == 254 ? INFINITY : -INFINITY;
-    if (len == 253 || !call_strtod(rdb_take(s, len), &score)) rdb_fail(s);
+    if (len == 253 || !bytes_strtod(rdb_take(s, len), &score)) rdb_fail(s);
     return score;
 }
 
@@ -271,7 +271,7 @@ static void add_scored(struct rdb_source *s, double (*score)(struct rdb_source *
 static void read_scores(struct rdb_source *s) {
     struct rdb_value *v = s->value;
     for (size_t i = 0; !s->bad && i < v->count; i++)
-        if (!call_strtod(v->elements[i].value, &v->elements[i].score)) rdb_fail(s);
+        if (!bytes_strtod(v->elements[i].value, &v->elements[i].score)) rdb_fail(s);
 }
 
 /* A list of compact lists. The newer form also has long items by themselves. */

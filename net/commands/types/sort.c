@@ -190,7 +190,7 @@ static void collect_in_order(struct sort *s, const struct place *place) {
 static bool to_number(struct bytes text, double *out) {
     const uint8_t *zero = text.len ? memchr(text.data, 0, text.len) : NULL;
     if (zero) text.len = (size_t)(zero - text.data);
-    return call_strtod(text, out) && errno != ERANGE;
+    return bytes_strtod(text, out) && errno != ERANGE;
 }
 
 /* Values that were computed are copied, since the next one will use `scratch` as well. */

@@ -227,7 +227,7 @@ static bool name_below(const void *field, const void *arg) {
 static bool read_score_border(struct bytes text, bool upper, struct border *out) {
     bool open = text.len && text.data[0] == '(';
     out->after = open != upper;
-    return call_strtod(open ? bytes_of(text.data + 1, text.len - 1) : text, &out->score);
+    return bytes_strtod(open ? bytes_of(text.data + 1, text.len - 1) : text, &out->score);
 }
 
 static bool read_name_border(struct bytes text, bool upper, struct border *out) {
