@@ -94,7 +94,7 @@ RANK(LOCK_PUBSUB)             /* net/clients/pubsub.c */
 RANK(LOCK_MONITORS)           /* net/clients/monitors.c */
 RANK(LOCK_TRACKING_ELSEWHERE) /* net/clients/tracking.c */
 RANK(LOCK_TRACKING)           /* net/clients/tracking.c */
-RANK(LOCK_PURGES)             /* lattice/cache/purges.c */
+RANK(LOCK_PURGES)             /* lattice/invalidation/purges.c */
 RANK(LOCK_COPY_INDEX)         /* net/routing/invalidation/copy_index.c */
 
 /* Queues of messages for other nodes. */

@@ -66,18 +66,18 @@ struct mem_total {
     atomic_bool is_rough; /* and at least one of MEM_ROUGH_PARTS of their size: no limit depends on the sum */
     atomic_bool evicts; /* something was evicted to save memory, and may be missing */
     atomic_bool has_dropped; /* a value that was here has been left to other nodes, or is lost */
-    atomic_bool revives; /* a merge has left writes to be made: see lattice/cache/revival.h */
+    atomic_bool revives; /* a merge has left writes to be made: see lattice/expiry/revival.h */
     _Atomic uint64_t revoked, revoked_bytes; /* keys that may not be written for a time */
     _Atomic uint64_t reserved;              /* keys on which a command works in slices */
     _Atomic int64_t filled_until_ms;        /* no key is being filled after this time */
-    _Atomic uint64_t missed_ballot;         /* of a slot migration without this node (lattice/cache/tombstones.h), until its map is here */
+    _Atomic uint64_t missed_ballot;         /* of a slot migration without this node (lattice/transfer/tombstones/tombstones.h), until its map is here */
     uint64_t log_bytes_max;                 /* up to this `log_bytes`, a shard's replication log may exceed its share; never changes */
     LINE_GAP(before_sums); /* each command reads the members above */
     _Atomic uint64_t bytes, most; /* now; the most that it ever was */
     _Atomic uint64_t ghosts, learned; /* evicted values now; how many ever came from a peer without their bytes */
     _Atomic uint64_t spilled, records; /* values that are in files, and not counted in `ghosts`; keys that have a record there */
     _Atomic uint64_t revoked_bytes_max, revoked_bytes_max_of_peers; /* one application cannot add more; 0: there is no such limit */
-    _Atomic uint64_t revoked_by[MEM_OWNERS];                        /* see lattice/cache/quotas.c */
+    _Atomic uint64_t revoked_by[MEM_OWNERS];                        /* see lattice/invalidation/quotas.c */
     _Atomic uint64_t deletes_bytes, deletes_forgotten; /* a part of `bytes`; DELs that found no room there */
     _Atomic uint64_t deletes_bytes_max;      /* of one shard, for lattice/replication/last_deletes.h; 0: its default */
     _Atomic uint64_t unread_log_bytes_max;   /* up to this `log_bytes`, no shard drops a record that the node has yet to send or store */

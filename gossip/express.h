@@ -13,7 +13,7 @@ struct express_copy {
     uint32_t shard;
     struct bytes name; /* the stored name of a key, or a tag */
     uint64_t time;     /* the end of a revocation in milliseconds, or the clock of a purge */
-    uint64_t stamp;    /* the revocation's stamp (lattice/cache/revoked.h) */
+    uint64_t stamp;    /* the revocation's stamp (lattice/invalidation/revoked.h) */
 };
 
 /* Call it right after the write, with the shard still locked. Receivers get gossip_config.write_copy. */

@@ -12,7 +12,7 @@
 #include "lattice/cache/features.h"
 #include "lattice/cache/filling.h"
 #include "lattice/cache/reclaim.h"
-#include "lattice/cache/spill.h"
+#include "lattice/ssd/spill.h"
 #include "lattice/replication/exchange.h"
 #include "lattice/replication/reserved.h"
 #include "lattice/storage/keys.h"

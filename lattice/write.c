@@ -1,8 +1,8 @@
 /* Writes of clients: which keys and elements each one clears and writes (cache/writes.h). */
 #include <assert.h>
 
-#include "lattice/cache/note.h"
-#include "lattice/cache/partial.h"
+#include "lattice/invalidation/note.h"
+#include "lattice/eviction/partial.h"
 #include "lattice/values/position.h"
 #include "lattice/cache/shortcuts.h"
 #include "lattice/operations/patch.h"

@@ -7,7 +7,7 @@
 
 #include "core/bytes.h"
 #include "core/mem.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/access/loans.h"
 #include "lattice/merging/merging.h"
 #include "lattice/replication/exchange.h"

@@ -15,11 +15,11 @@
 #define ANNEAL_PERSIST_REPLAY_H
 
 #include "core/long_text.h"
-#include "lattice/cache/spill_image.h"
+#include "lattice/ssd/spill_image.h"
 #include "lattice/replication/feed.h"
 #include "lattice/shard.h"
 
-/* For shards that spill (lattice/cache/spill.h) or evict. The functions may wait for a disk. Each may be NULL. */
+/* For shards that spill (lattice/ssd/spill.h) or evict. The functions may wait for a disk. Each may be NULL. */
 struct replay_values {
     void (*make_room)(void *self); /* is called after each image and delta that was read */
     /* With these, images that are written in slices get the spilled values. If they are NULL, images have their ghosts. */

@@ -219,7 +219,7 @@ faults: deps ## plant random mistakes, and list those that no test notices; N=10
 	@$(PYTHON) -B test/faults/chance.py $(if $(N),--count $(N)) $(if $(SEED),--seed $(SEED)) $(if $(TIME),--seconds $(TIME)) $(if $(EFFORT),--effort $(EFFORT)) \
 	    $(if $(AGAIN),--again) $(subst $(comma), ,$(ONLY))
 
-mutants-quick: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/cache/due.c WITH=test,... EFFORT=seconds
+mutants-quick: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/expiry/due.c WITH=test,... EFFORT=seconds
 	@$(PYTHON) -B test/faults/sieve.py $(if $(WITH),--tests $(WITH)) $(if $(EFFORT),--effort $(EFFORT)) $(subst $(comma), ,$(ONLY))
 
 ##@ Other names

@@ -1,4 +1,4 @@
-/* Finds out when expired keys may be removed: once no member can have extended their TTL (lattice/cache/held.h).
+/* Finds out when expired keys may be removed: once no member can have extended their TTL (lattice/expiry/held.h).
  *
  * It works in rounds. A round begins when a shard holds expired keys, and notes the time and what these shards have applied. It ends
  * when every member has sent a digest of which three things are true:
@@ -15,7 +15,7 @@
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
 #include "gossip/replication/elsewhere.h"
-#include "lattice/cache/held.h"
+#include "lattice/expiry/held.h"
 
 #define TICK_MS 100
 #define SLOW_BEATS 3 /* a member that holds large values back reports no point until it is asked */

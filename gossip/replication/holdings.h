@@ -3,7 +3,7 @@
 #define ANNEAL_GOSSIP_REPLICATION_HOLDINGS_H
 
 #include "gossip/replication/replication.h"
-#include "lattice/cache/dots.h"
+#include "lattice/eviction/dots.h"
 
 /* True if the cluster has several regions, and so sends ghosts in place of large values. */
 bool ghosts_travel(const struct gossip *g);

@@ -12,7 +12,7 @@
  * Pacing never holds them: steady MSETs tie all shards, so all writes would wait for one large value.
  *
  * Deltas of different nodes may be applied in any order, but not before a reset that their sender had (lattice/replication/resets.h).
- * One that removes tags of a collection (lattice/cache/purges.h) is sent as AFTER, with the
+ * One that removes tags of a collection (lattice/invalidation/purges.h) is sent as AFTER, with the
  * vector of its sender. A peer that has less than this vector drops the delta, and pulls both. */
 #include "core/minmax.h"
 #include "gossip/members/bundles.h"
@@ -22,7 +22,7 @@
 #include "gossip/replication/elsewhere.h"
 #include "lattice/access/loans.h"
 #include "lattice/replication/ties.h"
-#include "lattice/cache/purges.h"
+#include "lattice/invalidation/purges.h"
 
 #define BATCH_BYTES (64u << 10)
 

@@ -8,7 +8,7 @@
 #include "gossip/replication/prefixes.h"
 #include "gossip/replication/pull_slices.h"
 #include "gossip/replication/elsewhere.h"
-#include "lattice/cache/cache_keys.h"
+#include "lattice/invalidation/cache_keys.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/reserved.h"
 

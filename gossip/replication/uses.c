@@ -1,4 +1,4 @@
-/* Tells peers which keys clients use here, where some node deletes keys (lattice/cache/uses.h). From format level 2 on.
+/* Tells peers which keys clients use here, where some node deletes keys (lattice/eviction/uses.h). From format level 2 on.
  *
  * A peer that is new, or was away, has missed these reports. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its disk has the keys and needs no such answer, so each new process also gets the counts of all shards. */

@@ -1,7 +1,7 @@
 #include <stdlib.h>
 
 #include "gossip/services/far_values.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/replication/lean.h"
 
 #define PATIENCE_MS 20              /* plus a round trip */

@@ -14,9 +14,9 @@
 #include "gossip/replication/holdings.h"
 #include "gossip/services/far_values.h"
 #include "gossip/services/holders.h"
-#include "lattice/cache/cache_keys.h"
-#include "lattice/cache/lacked.h"
-#include "lattice/cache/oversized.h"
+#include "lattice/invalidation/cache_keys.h"
+#include "lattice/eviction/lacked.h"
+#include "lattice/eviction/oversized.h"
 
 #define UNDER_WAY_BYTES (2U << 20)
 #define UNDER_WAY_MAX 512U
@@ -326,7 +326,7 @@ static int64_t tick_scan(struct gossip *g) {
 
 /* ------------------------------------------------------------- undated keys */
 
-/* Even a full node fetches the keys that may have missed an invalidation (lattice/cache/cache_keys.h), since their writers still serve
+/* Even a full node fetches the keys that may have missed an invalidation (lattice/invalidation/cache_keys.h), since their writers still serve
  * them. A node that fills gets them by its pass, and the scan then only forgets them. */
 static int64_t tick_undated(struct gossip *g) {
     struct undated_scan *s = &g->services->fill.undated;

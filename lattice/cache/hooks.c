@@ -1,12 +1,12 @@
 /* Forwards changes from storage and merges (storage/hooks.h) to the features. */
-#include "lattice/cache/awaited.h"
-#include "lattice/cache/evicted_keys.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/awaited.h"
+#include "lattice/eviction/evicted_keys.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/cache/losers.h"
-#include "lattice/cache/partial.h"
-#include "lattice/cache/tombstones.h"
+#include "lattice/eviction/partial.h"
+#include "lattice/transfer/tombstones/tombstones.h"
 #include "lattice/cache/shortcuts.h"
-#include "lattice/cache/repair.h"
+#include "lattice/expiry/repair.h"
 #include "lattice/cache/unread.h"
 
 /* Clients wait for entries and items. Parts of consumer groups, notes and field TTLs wake none of them. */

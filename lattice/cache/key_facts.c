@@ -1,8 +1,8 @@
 #include "lattice/cache/key_facts.h"
 
-#include "lattice/cache/lacked.h"
-#include "lattice/cache/note.h"
-#include "lattice/cache/spill.h"
+#include "lattice/eviction/lacked.h"
+#include "lattice/invalidation/note.h"
+#include "lattice/ssd/spill.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/conflicts.h"
 #include "lattice/values/past.h"

@@ -1,6 +1,6 @@
 #include "lattice/cache/losers.h"
 
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/cache/writes.h"
 #include "lattice/storage/field_ttl.h"
 

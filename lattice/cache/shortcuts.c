@@ -2,7 +2,7 @@
 
 #include <stdckdint.h>
 
-#include "lattice/cache/copied.h"
+#include "lattice/invalidation/copied.h"
 #include "lattice/cache/unread.h"
 #include "lattice/storage/plain.h"
 #include "lattice/values/position.h"

@@ -11,9 +11,9 @@
  * shard, and there is no tracker, observer or follower (copied.h), `watched` is NULL. */
 #include <assert.h>
 
-#include "lattice/cache/awaited.h"
-#include "lattice/cache/copied.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/awaited.h"
+#include "lattice/invalidation/copied.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/cache/state.h"
 
 struct watched_key {

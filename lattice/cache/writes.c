@@ -4,10 +4,10 @@
 
 #include "core/hot.h"
 #include "core/minmax.h"
-#include "lattice/cache/awaited.h"
+#include "lattice/eviction/awaited.h"
 #include "lattice/cache/deleted.h"
-#include "lattice/cache/lacked.h"
-#include "lattice/cache/partial.h"
+#include "lattice/eviction/lacked.h"
+#include "lattice/eviction/partial.h"
 #include "lattice/cache/shortcuts.h"
 #include "lattice/cache/filling.h"
 #include "lattice/values/score.h"

@@ -1,7 +1,7 @@
 /* Reads messages into scratch shards, which only their creator sees. */
 #include <stdlib.h>
 
-#include "lattice/cache/repair.h"
+#include "lattice/expiry/repair.h"
 #include "lattice/merging/merging_state.h"
 #include "lattice/replication/image.h"
 

@@ -1,11 +1,11 @@
-/* Purges tags, and removes purged values, by writes like those of clients (cache/purges.h). */
+/* Purges tags, and removes purged values, by writes like those of clients (invalidation/purges.h). */
 #include <stdlib.h>
 
 #include "core/big_endian.h"
 #include "core/hlc.h"
 #include "core/minmax.h"
 #include "core/order.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/cache/writes.h"
 #include "lattice/shard.h"
 

@@ -89,7 +89,7 @@ struct shard_summary {
     uint32_t *fine;                     /* owned: the low 32 bits of each part's sum, cell by cell */
     uint64_t value_bytes;               /* not sent. For a small asker: past this size, the answer has ghosts for large values. 0: never */
     uint64_t large_bytes;               /* not sent. For a slow link: values of at least this length become ghosts (lean.h). 0: none do */
-    bool omits_spilled;                 /* not sent. The answer has no ghosts of spilled values, since these follow (cache/spill_image.h) */
+    bool omits_spilled;                 /* not sent. The answer has no ghosts of spilled values, since these follow (ssd/spill_image.h) */
 };
 void shard_summarise(struct shard *shard, bool cells, struct shard_summary *out);
 /* A summary with cells, and with finer sums for those that the answer to the last summary asked for. It reads every key. */

@@ -72,7 +72,7 @@ void ghosts_set_counted(struct shard *shard, uint64_t key_hash, bool counts_key,
 /* Finds the evicted key with the least hash from `from` on. False: there is none. */
 bool ghosts_next_key(const struct shard *shard, uint64_t from, uint64_t *key_hash);
 
-/* For shards that spill (cache/spill.h). */
+/* For shards that spill (ssd/spill.h). */
 struct ghosts_summary {
     uint64_t spilled, lacked, sum; /* the sum of their hashes */
     int64_t expiry;                /* as ghosts_expiry */

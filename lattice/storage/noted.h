@@ -1,4 +1,4 @@
-/* A packed string (packed.h) with its note (cache/note.h) behind it, if that is the usual one: the flags of a memcached client and up to
+/* A packed string (packed.h) with its note (invalidation/note.h) behind it, if that is the usual one: the flags of a memcached client and up to
  * four tags, written with the value by the same node. The note's name, dot and clock follow from the value's write, so they take no room.
  *
  *   noted := packed key with a write and no counts | head | flags | tag*
@@ -16,7 +16,7 @@
 #include "lattice/storage/keys.h"
 #include "lattice/storage/packed.h"
 
-/* How notes are written: see cache/note.h. */
+/* How notes are written: see invalidation/note.h. */
 enum note_field { NOTE_FIELD_FLAGS = 1, NOTE_FIELD_STALE, NOTE_FIELD_TAGS, NOTE_FIELD_LEASE, NOTE_FIELD_CAS };
 #define NOTE_HEAD_BYTES 3U
 #define NOTE_TAG_BYTES 16U

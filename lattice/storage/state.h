@@ -101,7 +101,7 @@ struct shard {
     struct type_ages *type_ages;
     uint64_t own_logged; /* see shard_note_logged */
     uint64_t told_bytes; /* the memory last reported to config.total */
-    struct spill *spill; /* cache/spill.h; NULL: no value goes to a file */
+    struct spill *spill; /* ssd/spill.h; NULL: no value goes to a file */
     uint64_t clock;
     struct table keys; /* the keys of database 0. shard_reset clears this and all that follows */
     uint64_t elements; /* live elements */

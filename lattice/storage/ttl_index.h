@@ -13,8 +13,8 @@
 struct ttl_index {
     const struct shard *shard;
     int64_t now_ms;        /* the time of the key's last lookup. Reads skip fields that had expired by then */
-    int64_t held_until_ms; /* fields that expire up to this time are held (cache/fields.h) */
-    int64_t next_ms;       /* the key's place in the schedule of cache/fields.h; 0: it has none */
+    int64_t held_until_ms; /* fields that expire up to this time are held (expiry/fields.h) */
+    int64_t next_ms;       /* the key's place in the schedule of expiry/fields.h; 0: it has none */
     int64_t bound_ms;      /* no field expires earlier */
     uint32_t timed;        /* live fields with a TTL */
     bool has_slack;        /* small hashes only: a removed TTL still takes its bytes */

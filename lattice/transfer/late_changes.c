@@ -1,7 +1,7 @@
 /* Applies additions and removals in the key's new group. */
 #include "lattice/transfer/late_changes.h"
 
-#include "lattice/cache/tombstone_format.h"
+#include "lattice/transfer/tombstones/tombstone_format.h"
 #include "lattice/cache/writes.h"
 #include "lattice/shard.h"
 #include "lattice/values/score.h"

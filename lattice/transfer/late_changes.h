@@ -1,4 +1,4 @@
-/* Carries late writes and removals (cache/tombstones.h) from a key's old group to its new one.
+/* Carries late writes and removals (tombstones/tombstones.h) from a key's old group to its new one.
  *
  * Dots of one group mean nothing in another. So a migration gives its **copies** a recognisable clock, and a migration tombstone has a
  * checksum of each value. An element with both stands for the listed writes, also after further migrations. Any other write there is

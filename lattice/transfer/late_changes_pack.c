@@ -2,8 +2,8 @@
 #include <stdlib.h>
 
 #include "core/order.h"
-#include "lattice/cache/tombstone_format.h"
-#include "lattice/cache/revival_copy.h"
+#include "lattice/transfer/tombstones/tombstone_format.h"
+#include "lattice/expiry/revival_copy.h"
 #include "lattice/cache/writes.h"
 #include "lattice/transfer/late_changes.h"
 #include "lattice/values/past.h"

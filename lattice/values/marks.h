@@ -41,7 +41,7 @@ static inline bool is_copy_clock(uint64_t clock) { return (clock & CLOCK_OF_COPY
 /* So is a write that depends on the value that it has found. The counter runs in blocks of 32, and other writes skip the end of each. */
 enum write_condition {
     WRITE_IF_LESS = 0x1b,    /* ZADD LT */
-    WRITE_IF_ENDED = 0x1b,   /* a string that was changed in part after it had expired, and may continue the old one (cache/revival.h) */
+    WRITE_IF_ENDED = 0x1b,   /* a string that was changed in part after it had expired, and may continue the old one (expiry/revival.h) */
     WRITE_IF_GREATER = 0x1c, /* ZADD GT */
     WRITE_IF_PRESENT = 0x1c, /* an **update**: a string or field has replaced a value of a key with a TTL (replication/last_deletes.h) */
     WRITE_IF_ABSENT = 0x1d,  /* NX */

@@ -1,4 +1,4 @@
-/* The clock of a value that a node has rewritten because its key's TTL was extended (cache/revival.h). */
+/* The clock of a value that a node has rewritten because its key's TTL was extended (expiry/revival.h). */
 #ifndef ANNEAL_LATTICE_VALUES_REVIVED_H
 #define ANNEAL_LATTICE_VALUES_REVIVED_H
 

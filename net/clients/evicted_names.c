@@ -1,6 +1,6 @@
 #include "net/clients/evicted_names.h"
 
-#include "lattice/cache/evicted_keys.h"
+#include "lattice/eviction/evicted_keys.h"
 
 #define KEYS_A_TICK 2048U
 #define PAUSE_US 500000 /* the pause between passes; doubles while keys get no answer */

@@ -1,4 +1,4 @@
-/* Asks peers for the names of evicted keys that keyspace events need (lattice/cache/evicted_keys.h). A node lacks them after it has joined or
+/* Asks peers for the names of evicted keys that keyspace events need (lattice/eviction/evicted_keys.h). A node lacks them after it has joined or
  * restarted, and if events were turned on after the eviction.
  *
  * Threads: one at a time, with no shard locked. */

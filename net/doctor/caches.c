@@ -8,7 +8,7 @@
 #include "core/minmax.h"
 #include "core/text.h"
 #include "lattice/access/readers.h"
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "net/options.h"
 
 #define SAMPLE_KEYS 1024U /* of each database */

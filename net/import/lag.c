@@ -1,6 +1,6 @@
 #include "net/import/lag.h"
 
-#include "lattice/cache/held.h"
+#include "lattice/expiry/held.h"
 
 #define SAMPLE_US 1000000
 #define TYPE_FIELD_EXPIRIES_FIRST 22U /* the first RDB type with field TTLs */

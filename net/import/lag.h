@@ -1,7 +1,7 @@
 /* The time at which a command of a followed source runs. Sans-I/O.
  *
  * Example: the source extends a session just before its end, and the command arrives a second after that end. The source sends a DEL for
- * each key that expires there. So until then the key is only held (lattice/cache/held.h), and the command runs at a time before its end. */
+ * each key that expires there. So until then the key is only held (lattice/expiry/held.h), and the command runs at a time before its end. */
 #ifndef ANNEAL_NET_IMPORT_LAG_H
 #define ANNEAL_NET_IMPORT_LAG_H
 

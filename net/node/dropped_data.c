@@ -6,7 +6,7 @@
 #include "core/log.h"
 #include "gossip/replication/resync.h"
 #include "lattice/cache/deleted.h"
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/revoked.h"
 #include "lattice/replication/resets.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/values/past.h"

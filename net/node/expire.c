@@ -1,7 +1,7 @@
 #include "net/node/expire.h"
 
 #include "gossip/replication/expired.h"
-#include "lattice/cache/revival.h"
+#include "lattice/expiry/revival.h"
 #include "lattice/merging/merging.h"
 #include "net/node/node.h"
 

@@ -1,4 +1,4 @@
-/* Removes the expired keys of a node, and bounds the memory of those that wait for a member (lattice/cache/held.h).
+/* Removes the expired keys of a node, and bounds the memory of those that wait for a member (lattice/expiry/held.h).
  *
  * While a member is unreachable, expired keys may take what stuck resets and revocations leave of the budget (budget.h).
  * Beyond that the oldest are removed early. A node that reaches no majority is the one most likely to have missed a longer
@@ -42,7 +42,7 @@ static inline size_t node_expire(struct node *node, uint32_t first, uint32_t ste
 void expire_catch_up(struct node *node, uint32_t shard); /* notices all keys of a shard that have expired by now */
 /* Removes about `bytes` of held keys, the oldest of each shard first. Returns the count. */
 size_t expire_early(struct node *node, uint64_t bytes);
-/* Brings back expired keys whose TTL another node has extended (lattice/cache/revival.h). Call it after each frame. */
+/* Brings back expired keys whose TTL another node has extended (lattice/expiry/revival.h). Call it after each frame. */
 void expire_revive(struct node *node);
 /* For an import, whose source may have extended any key: all members keep those that expire from this time on. 0: none. */
 void expire_hold(struct node *node, int64_t from_ms);

@@ -1,7 +1,7 @@
 #include "net/node/invalidations.h"
 
 #include "core/big_endian.h"
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/revoked.h"
 #include "lattice/merging/merging.h"
 #include "net/node/node.h"
 

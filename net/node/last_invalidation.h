@@ -1,4 +1,4 @@
-/* The time of the last invalidation of cache keys, by which shards judge late writes (lattice/cache/cache_keys.h).
+/* The time of the last invalidation of cache keys, by which shards judge late writes (lattice/invalidation/cache_keys.h).
  *
  * The node writes that time to an internal key, so it is as durable as a DEL. After a restart, the node judges its initial sync by its
  * own last time. A peer adopts the time once it has caught up: a write that reaches it later had not reached the writer either. So the
@@ -10,7 +10,7 @@
 #ifndef ANNEAL_NET_NODE_LAST_INVALIDATION_H
 #define ANNEAL_NET_NODE_LAST_INVALIDATION_H
 
-#include "lattice/cache/cache_keys.h"
+#include "lattice/invalidation/cache_keys.h"
 
 struct node;
 
@@ -32,7 +32,7 @@ void last_invalidation_note(struct node *node, int64_t now_ms); /* call it befor
 void last_invalidation_adopt(struct node *node);                /* a delta has come */
 void last_invalidation_flushed(struct node *node, uint32_t shard);
 
-/* Deletes the cache entries that an invalidation has missed because their tag's set lagged (lattice/cache/cache_keys.h). Such an entry may
+/* Deletes the cache entries that an invalidation has missed because their tag's set lagged (lattice/invalidation/cache_keys.h). Such an entry may
  * have come in time itself, in another shard or group.
  *
  * Other groups get the entries' hashes in announcements, which nodes of 0.4.0 ignore:

@@ -1,6 +1,6 @@
 #include "net/node/name_scan.h"
 
-#include "lattice/cache/spill.h"
+#include "lattice/ssd/spill.h"
 
 static struct key_name *keys_of(const struct name_scan *s) { return (struct key_name *)(void *)s->batch.data; }
 static size_t key_count(const struct name_scan *s) { return s->batch.len / sizeof(struct key_name); }

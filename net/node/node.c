@@ -638,7 +638,7 @@ static void keep_own_writes(struct node *node, uint32_t shard) {
     if (node->archive) archive_dirty(node->archive, shard);
 }
 
-/* The log gets an image, from which a restart could not tell which writes the merge has called for (lattice/cache/revival.h). */
+/* The log gets an image, from which a restart could not tell which writes the merge has called for (lattice/expiry/revival.h). */
 static void finish_merge(struct node *node, uint32_t shard) {
     if (node->keeper) locked(node, shard);
     bool repairs = node->keeper && shard_wrote_since_mark(node->shards[shard]);

@@ -10,7 +10,7 @@
 #include "core/port.h"
 #include "core/recent.h"
 #include "gossip/gossip.h"
-#include "lattice/cache/purges.h"
+#include "lattice/invalidation/purges.h"
 #include "net/node/budget.h"
 #include "net/node/databases.h"
 #include "net/node/expire.h"

@@ -4,8 +4,8 @@
 #include "core/minmax.h"
 #include "gossip/services/holders.h"
 #include "gossip/trips.h"
-#include "lattice/cache/oldest.h"
-#include "lattice/cache/oversized.h"
+#include "lattice/eviction/oldest.h"
+#include "lattice/eviction/oversized.h"
 #include "net/node/node.h"
 
 #define FLOOR_BYTES (UINT64_C(1) << 20)

@@ -6,7 +6,7 @@
  * happens to a cold key that cannot go in this way depends on the others:
  *
  *   no other members            it is deleted, as in Redis
- *   none has more room          it is deleted, for all nodes (lattice/cache/uses.h)
+ *   none has more room          it is deleted, for all nodes (lattice/eviction/uses.h)
  *   one with more room is heard it stays until that one has it, and writers wait (unconfirmed.h)
  *   none of those is heard      it is deleted if it has a write that they lack
  *
@@ -23,7 +23,7 @@
 
 #include "core/lanes.h"
 #include "core/sorted.h"
-#include "lattice/cache/heat.h"
+#include "lattice/eviction/heat.h"
 #include "lattice/shard.h"
 #include "net/node/room_loading.h"
 #include "net/node/oom.h"

@@ -5,7 +5,7 @@
 #include "gossip/services/holders.h"
 #include "gossip/services/written.h"
 #include "gossip/trips.h"
-#include "lattice/cache/dots.h"
+#include "lattice/eviction/dots.h"
 #include "net/node/node.h"
 
 #define LOOK_US 1000

@@ -1,4 +1,4 @@
-/* All facts that groups have in common: those of stamps.h, and the purges (lattice/cache/purges.h). The name of a purge is 'p' and its
+/* All facts that groups have in common: those of stamps.h, and the purges (lattice/invalidation/purges.h). The name of a purge is 'p' and its
  * field, so 'p' alone is their floor.
  *
  * Facts are spread over **buckets**, each with a sum of their hashes. Two nodes find what differs by comparing the sums.

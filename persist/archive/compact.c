@@ -16,7 +16,7 @@
  *
  * The new manifest also keeps naming all objects of the one before whose writes are not in the new images. */
 #include "core/minmax.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 

@@ -1,6 +1,6 @@
 /* Reads the store for values that a node lacks although it has applied their writes, as after damage to its SSD. It reads the newest
  * checkpoint of these shards and the recent segments, and takes only the values of ghosts. */
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "persist/archive/state.h"
 
 void archive_refill(struct archive *a, const bool *shards) {

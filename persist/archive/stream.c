@@ -9,7 +9,7 @@
  *
  * If the segment's place is taken by another object, either the cluster has given up this node and closed its stream,
  * or a second copy of this process is running. */
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/replication/ties.h"
 #include "persist/archive/state.h"
 

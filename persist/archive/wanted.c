@@ -7,7 +7,7 @@
  *
  * Nodes read heads when they start, and those of dead processes. A living writer says in its digests that it is not durable, and then its
  * peers read its heads too (tail.c). */
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/access/loans.h"
 #include "persist/archive/state.h"
 

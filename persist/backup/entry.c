@@ -2,7 +2,7 @@
 
 #include <inttypes.h>
 
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "lattice/values/database.h"
 
 void backup_entry_pack(const struct backup_entry *e, struct buf *out) {

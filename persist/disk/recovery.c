@@ -4,7 +4,7 @@
 
 #include "core/mem.h"
 #include "core/order.h"
-#include "lattice/cache/shed.h"
+#include "lattice/eviction/shed.h"
 #include "lattice/storage/level.h"
 #include "lattice/values/past.h"
 #include "persist/disk/keeper_state.h"

@@ -9,7 +9,7 @@
 #include <jansson.h>
 
 #include "core/keyring.h"
-#include "lattice/cache/purges.h"
+#include "lattice/invalidation/purges.h"
 #include "lattice/shard.h"
 #include "lattice/values/past.h"
 #include "persist/disk/disk.h"

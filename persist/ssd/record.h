@@ -3,7 +3,7 @@
 #define ANNEAL_PERSIST_SSD_RECORD_H
 
 #include "core/keyring.h"
-#include "lattice/cache/spill.h"
+#include "lattice/ssd/spill.h"
 
 #define RECORD_UNIT 16U /* the alignment of records */
 #define RECORD_HEAD_BYTES 12U

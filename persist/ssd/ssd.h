@@ -1,4 +1,4 @@
-/* The files of a node's spilled values (lattice/cache/spill.h). Records are appended, and a file is removed as a whole. This module knows
+/* The files of a node's spilled values (lattice/ssd/spill.h). Records are appended, and a file is removed as a whole. This module knows
  * nothing of keys: its owner (net/node/tier) says which records are dead, and which files to copy.
  *
  * A record has its place at once, and waits in memory until ssd_write. After a write or a sync has failed, nothing more is written. The

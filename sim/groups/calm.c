@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "core/minmax.h"
-#include "lattice/cache/tombstones.h"
+#include "lattice/transfer/tombstones/tombstones.h"
 #include "net/clients/ready.h"
 #include "net/routing/forwarding/route.h"
 #include "net/slots/overview.h"

@@ -2,7 +2,7 @@
  * of the keys' new group as after any partition. It may return at any moment of the migration. */
 #include <stdio.h>
 
-#include "lattice/cache/tombstones.h"
+#include "lattice/transfer/tombstones/tombstones.h"
 #include "net/slots/migration/state.h"
 #include "net/slots/plan.h"
 #include "sim/groups/trial.h"

@@ -4,7 +4,7 @@
 
 #include "gossip/replication/grace.h"
 #include "gossip/services/holders.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/merging/merging.h"
 #include "lattice/replication/lean.h"
 #include "net/commands/engine/command.h"

@@ -2,7 +2,7 @@
 
 #include <ctype.h>
 
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/storage/state.h"
 
 #define SHOWN_BYTES 12U

@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lattice/cache/revival_copy.h"
+#include "lattice/expiry/revival_copy.h"
 #include "sim/connection/connection.h"
 #include "sim/judges/far_values.h"
 

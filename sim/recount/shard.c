@@ -1,6 +1,6 @@
 #include "sim/recount/shard.h"
 
-#include "lattice/cache/awaited.h"
+#include "lattice/eviction/awaited.h"
 #include "lattice/cache/state.h"
 #include "lattice/storage/ghosts.h"
 

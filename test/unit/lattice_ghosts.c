@@ -1,6 +1,6 @@
 /* Ghosts in all kinds of messages: values come back in any order, small nodes get ghosts in their place, and a peer says what it lacks
  * (lattice/replication/refill.c, answer_write.c). */
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "test/unit/lattice_pull.h"
 
 #define END 90000

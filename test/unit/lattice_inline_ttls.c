@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "lattice/cache/reclaim.h"
-#include "lattice/cache/uses.h"
+#include "lattice/eviction/uses.h"
 #include "lattice/shard.h"
 #include "lattice/storage/ghosts.h"
 #include "lattice/storage/level.h"

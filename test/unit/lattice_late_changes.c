@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "lattice/cache/tombstones.h"
+#include "lattice/transfer/tombstones/tombstones.h"
 #include "lattice/transfer/late_changes.h"
 #include "lattice/shard.h"
 

@@ -1,5 +1,5 @@
 /* Lean messages: ghosts in place of large values. */
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "lattice/replication/missed_patches.h"
 #include "test/unit/lattice_pull.h"
 #include "test/unit/lean.h"

@@ -1,5 +1,5 @@
 /* How long values live: expiries, revocations, purged tags and leases. And what watchers are told when keys change. */
-#include "lattice/cache/copied.h"
+#include "lattice/invalidation/copied.h"
 #include "test/unit/lattice_nodes.h"
 #include "test/unit/notes.h"
 

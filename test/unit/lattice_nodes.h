@@ -6,7 +6,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "lattice/values/score.h"
 #include "lattice/cache/writes.h"
 #include "lattice/replication/units.h"

@@ -17,7 +17,7 @@
 #include "lattice/storage/level.h"
 #include "lattice/values/score.h"
 #include "lattice/values/element.h"
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "lattice/shard.h"
 #include "test/unit/exchange.h"
 

@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "lattice/replication/feed.h"
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "sim/recount/shard.h"
 #include "lattice/values/score.h"
 #include "lattice/cache/unread.h"

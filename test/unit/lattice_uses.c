@@ -1,4 +1,4 @@
-/* Which keys go where all nodes evict: uses on other nodes count, and so do those in all databases (lattice/cache/uses.h). */
+/* Which keys go where all nodes evict: uses on other nodes count, and so do those in all databases (lattice/eviction/uses.h). */
 #include "test/unit/lattice_nodes.h"
 
 #define LARGE 1000 /* bytes of a value that is worth a ghost */

@@ -1,6 +1,6 @@
 /* A key is whole or absent: under eviction, after a write that took it for expired, and while two nodes overwrite it. */
-#include "lattice/cache/revival.h"
-#include "lattice/cache/spill.h"
+#include "lattice/expiry/revival.h"
+#include "lattice/ssd/spill.h"
 #include "test/unit/lattice_lifetimes.h"
 
 static void evict(int at) {

@@ -1,5 +1,5 @@
 /* The option final-deletes: each way in which a client's command can end a key. net_memcached.c has those of memcached. */
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"
 

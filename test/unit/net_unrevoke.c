@@ -1,6 +1,6 @@
 /* Each application has room of its own for revocations, and an administrator lists and ends them. */
 #define _GNU_SOURCE
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/revoked.h"
 #include "net/node/room_loading.h"
 #include "test/unit/net_home.h"
 #include "test/unit/net_tell.h"

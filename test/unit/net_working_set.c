@@ -1,4 +1,4 @@
-/* Full nodes follow a working set that moves: users log in, load some pages, and leave without a logout (lattice/cache/heat.h). */
+/* Full nodes follow a working set that moves: users log in, load some pages, and leave without a logout (lattice/eviction/heat.h). */
 #define _GNU_SOURCE
 #include "net/routing/transfer/key_walk.h"
 #include "test/unit/net_home.h"

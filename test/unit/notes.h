@@ -2,8 +2,8 @@
 #ifndef ANNEAL_TEST_UNIT_NOTES_H
 #define ANNEAL_TEST_UNIT_NOTES_H
 
-#include "lattice/cache/note.h"
-#include "lattice/cache/purges.h"
+#include "lattice/invalidation/note.h"
+#include "lattice/invalidation/purges.h"
 
 #define NOTE_EMPTY ((struct note){.flags = 0})
 

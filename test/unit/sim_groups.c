@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "gossip/replication/replication.h"
-#include "lattice/cache/tombstones.h"
+#include "lattice/transfer/tombstones/tombstones.h"
 #include "sim/groups/trial.h"
 #include "sim/world/world_state.h"
 #include "net/slots/group.h"

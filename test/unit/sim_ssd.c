@@ -1,5 +1,5 @@
 /* A simulated node whose SSD is damaged, while the object store has its values. */
-#include "lattice/cache/spill.h"
+#include "lattice/ssd/spill.h"
 #include "test/unit/sim_cluster.h"
 
 enum { KEYS = 8, ROTS = 30 };

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "lattice/cache/repair.h"
+#include "lattice/expiry/repair.h"
 #include "persist/replay.h"
 #include "sim/groups/trial.h"
 #include "test/unit/whole_records.h"

@@ -1,7 +1,7 @@
 /* REVOCATIONS and UNREVOKE: an administrator lists the revocations of the selected database, and ends them. */
 #include "core/glob.h"
 #include "core/pack.h"
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/revoked.h"
 #include "net/clients/accounts.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/audit.h"

@@ -257,7 +257,7 @@ static INLINED bool deletes_finally(const struct call *call) {
     return call->command->flags & COMMAND_WRITE && call->session && config_integer(call->session->host->config, OPTION_FINAL_DELETES);
 }
 
-/* Removes the keys that are purged (lattice/cache/purges.h). */
+/* Removes the keys that are purged (lattice/invalidation/purges.h). */
 static enum verdict purged_prepare(struct call *call, const struct description *d) {
     struct purges_view view = {0};
     bool needs_view = d->keys > 1 && !call->in_transaction;

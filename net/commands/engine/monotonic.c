@@ -15,8 +15,8 @@
 
 #include "core/minmax.h"
 #include "gossip/services/lost_writes.h"
-#include "lattice/cache/dots.h"
-#include "lattice/cache/revoked.h"
+#include "lattice/eviction/dots.h"
+#include "lattice/invalidation/revoked.h"
 #include "lattice/transfer/key_history.h"
 #include "net/clients/events.h"
 #include "net/commands/engine/final.h"

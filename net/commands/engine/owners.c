@@ -1,7 +1,7 @@
 #include "net/commands/engine/owners.h"
 
 #include "core/matcher.h"
-#include "lattice/cache/quotas.h"
+#include "lattice/invalidation/quotas.h"
 #include "net/clients/accounts.h"
 #include "net/clients/session.h"
 #include "net/options.h"

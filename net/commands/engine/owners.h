@@ -1,4 +1,4 @@
-/* The application that a revocation is charged to: a user, or for the default user a rule of final-deletes (lattice/cache/quotas.h). Two
+/* The application that a revocation is charged to: a user, or for the default user a rule of final-deletes (lattice/invalidation/quotas.h). Two
  * names may have the same owner. Each of them then has a second owner, which it uses when the shared quota is full. */
 #ifndef ANNEAL_NET_COMMANDS_ENGINE_OWNERS_H
 #define ANNEAL_NET_COMMANDS_ENGINE_OWNERS_H

@@ -1,9 +1,9 @@
-/* Commands that can run on a collection whose large elements are still in another region (lattice/cache/partial.h). Their rows have
+/* Commands that can run on a collection whose large elements are still in another region (lattice/eviction/partial.h). Their rows have
  * PARTIAL. All others wait for the whole key (evicted.c). */
 #ifndef ANNEAL_NET_COMMANDS_PARTIAL_H
 #define ANNEAL_NET_COMMANDS_PARTIAL_H
 
-#include "lattice/cache/partial.h"
+#include "lattice/eviction/partial.h"
 
 /* How the missing elements affect a call, from best to worst. */
 enum partial_effect {

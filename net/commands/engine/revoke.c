@@ -1,9 +1,9 @@
-/* Revoking keys, and writes to revoked keys (lattice/cache/revoked.h).
+/* Revoking keys, and writes to revoked keys (lattice/invalidation/revoked.h).
  *
  * A write to a revoked key is not run. It answers like one whose condition is false, such as SET with NX: 0 if its reply is a number, else nil.
  * Commands that only remove or read find no key. */
 #include "gossip/express.h"
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/revoked.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/owners.h"

@@ -1,4 +1,4 @@
-/* Tags (lattice/cache/purges.h), and leases (cache.h). */
+/* Tags (lattice/invalidation/purges.h), and leases (cache.h). */
 #include "net/commands/types/cache.h"
 
 #include "gossip/express.h"

@@ -8,7 +8,7 @@
 #ifndef ANNEAL_NET_COMMANDS_CACHE_H
 #define ANNEAL_NET_COMMANDS_CACHE_H
 
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "net/commands/engine/command.h"
 
 #define LEASE_MS_MAX INT64_C(3600000) /* longer leases are cut to this, since they take memory until they end */

@@ -6,7 +6,7 @@
 #include <stdlib.h>
 
 #include "gossip/services/holders.h"
-#include "lattice/cache/evicted_keys.h"
+#include "lattice/eviction/evicted_keys.h"
 #include "net/routing/routing.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"

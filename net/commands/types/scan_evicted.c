@@ -2,7 +2,7 @@
 
 #include "core/minmax.h"
 #include "gossip/services/key_names.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"
 

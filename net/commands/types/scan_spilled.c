@@ -1,6 +1,6 @@
 #include "net/commands/types/scan_spilled.h"
 
-#include "lattice/cache/lacked.h"
+#include "lattice/eviction/lacked.h"
 #include "net/node/tier/tier.h"
 
 #define KEYS_MOST 256U

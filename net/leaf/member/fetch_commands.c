@@ -1,7 +1,7 @@
 #include "net/leaf/member/fetch_commands.h"
 
-#include "lattice/cache/copied.h"
-#include "lattice/cache/lacked.h"
+#include "lattice/invalidation/copied.h"
+#include "lattice/eviction/lacked.h"
 #include "net/commands/engine/ask.h"
 #include "net/commands/engine/invalidating.h"
 #include "net/options.h"

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_LEAF_MEMBER_INVALIDATIONS_H
 #define ANNEAL_NET_LEAF_MEMBER_INVALIDATIONS_H
 
-#include "lattice/cache/note.h"
+#include "lattice/invalidation/note.h"
 #include "net/leaf/member/leaves.h"
 #include "net/routing/invalidation/copy_index.h"
 

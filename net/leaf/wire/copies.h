@@ -15,7 +15,7 @@
  *   FLUSHED                   INVALID for all ids
  *   SUSPECT  slots            changes of these keys may have been missed, as after a reconnect. It spoils their open fetches
  *   SILENT   age-ms slots     for the keys of another group, the next heartbeat counts as so much older
- *   PURGED   tag how clock    as in lattice/cache/purges.h; tag 0: all tags
+ *   PURGED   tag how clock    as in lattice/invalidation/purges.h; tag 0: all tags
  *
  *   slots := count (first last)*
  *

@@ -1,5 +1,5 @@
 /* The maintenance thread's long tasks, each in short steps. A step ends early at a shard that a slow script holds. */
-#include "lattice/cache/spill_state.h"
+#include "lattice/ssd/spill_state.h"
 #include "net/node/tier/state.h"
 
 #define FEW_FILES 4U

@@ -7,7 +7,7 @@
 #include "core/hash_set.h"
 #include "core/locks.h"
 #include "core/minmax.h"
-#include "lattice/cache/copied.h"
+#include "lattice/invalidation/copied.h"
 #include "net/options.h"
 
 #define NUMBER_BITS 16

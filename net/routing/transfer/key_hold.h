@@ -3,7 +3,7 @@
 #ifndef ANNEAL_NET_ROUTING_TRANSFER_KEY_HOLD_H
 #define ANNEAL_NET_ROUTING_TRANSFER_KEY_HOLD_H
 
-#include "lattice/cache/dots.h"
+#include "lattice/eviction/dots.h"
 #include "net/clients/host.h"
 
 /* The state of one wait. Starts as {0}. */

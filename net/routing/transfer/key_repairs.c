@@ -1,6 +1,6 @@
 #include "net/routing/transfer/key_repairs.h"
 
-#include "lattice/cache/repair.h"
+#include "lattice/expiry/repair.h"
 
 #define FETCHED_AT_ONCE 2U /* they are pinned, and may be large */
 #define LOST_US 3000000    /* a value that no node can send for so long is left to the transfer, which waits or reports it */

@@ -1,4 +1,4 @@
-/* Finishes the repairs of expiries (lattice/cache/repair.h) before a key transfer. A write that was concurrent with a delete is hidden
+/* Finishes the repairs of expiries (lattice/expiry/repair.h) before a key transfer. A write that was concurrent with a delete is hidden
  * until then, so the transfer would leave it behind. Evicted keys are fetched for their repair. */
 #ifndef ANNEAL_NET_ROUTING_TRANSFER_KEY_REPAIRS_H
 #define ANNEAL_NET_ROUTING_TRANSFER_KEY_REPAIRS_H

@@ -8,7 +8,7 @@
  *
  *   record := kind stored-name time rest         packed as core/pack.h says
  *   rest   := nothing                            REVOKED until `time`
- *           | owner                              REVOKED_BY that owner (lattice/cache/quotas.h); sent from format level 3 on
+ *           | owner                              REVOKED_BY that owner (lattice/invalidation/quotas.h); sent from format level 3 on
  *           | note text                          a STRING, or the DUMP of another type; `time` is its expiry, or 0
  *           | note slice                         a SLICE of a large key (key_slices.h); sent from format level 3 on
  *   note   := 2*uses | 2*uses+1 flags stale count (tag clock)*      uses: 0 below format level 3
@@ -19,8 +19,8 @@
 
 #include "core/fifo.h"
 #include "core/pack.h"
-#include "lattice/cache/note.h"
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/note.h"
+#include "lattice/invalidation/revoked.h"
 #include "net/commands/rdb/values.h"
 #include "net/routing/transfer/key_slices.h"
 #include "persist/rdb/value.h"

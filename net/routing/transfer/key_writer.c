@@ -1,6 +1,6 @@
 #include "net/routing/transfer/key_writer.h"
 
-#include "lattice/cache/uses.h"
+#include "lattice/eviction/uses.h"
 #include "net/routing/invalidation/expiry_events.h"
 #include "net/routing/transfer/key_transfer.h"
 

@@ -2,7 +2,7 @@
  *
  * An orphan can arrive at any time, by gossip or from the object store. So shards that have changed are scanned again and again, slowly.
  * After a start, and when the group's members change, one pass runs at full speed. */
-#include "lattice/cache/revoked.h"
+#include "lattice/invalidation/revoked.h"
 #include "net/slots/migration/state.h"
 
 #define SLICE_KEYS 1024U

@@ -7,7 +7,7 @@
  *   2. All keys are saved in a file.
  *   3. Keys that have not changed meanwhile are deleted.
  *
- * The shard's removals (lattice/cache/tombstones.h) follow its keys, a chunk at a time.
+ * The shard's removals (lattice/transfer/tombstones/tombstones.h) follow its keys, a chunk at a time.
  *
  * A sweep fetches every evicted key to learn its name. So it runs only with a cause: orphan_scan.c has found an orphan, this node has
  * missed a migration, its map has lost, or its files were damaged.

@@ -1,4 +1,4 @@
-/* Keeps tombstones (lattice/cache/tombstones.h) for members that a migration leaves out, from its start until these are back or given up.
+/* Keeps tombstones (lattice/transfer/tombstones/tombstones.h) for members that a migration leaves out, from its start until these are back or given up.
  *
  * A node is **settled** if no member is in its grace period, it has caught up with all of them, and has found nothing to sweep since. When
  * the whole group is settled, no late write is left, and the tombstones are dropped. */

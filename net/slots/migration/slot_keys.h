@@ -5,7 +5,7 @@
 #ifndef ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 #define ANNEAL_NET_SLOTS_MIGRATION_SLOT_KEYS_H
 
-#include "lattice/cache/tombstones.h"
+#include "lattice/transfer/tombstones/tombstones.h"
 #include "net/routing/transfer/key_walk.h"
 #include "net/routing/transfer/key_writer.h"
 #include "net/routing/locating/slots.h"
