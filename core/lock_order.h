@@ -102,8 +102,8 @@ RANK(LOCK_COPY_STREAMS_SERVING) /* net/routing/invalidation/copy_streams_serving
 RANK(LOCK_MEMBER_LEAF)          /* net/leaf/member/connection.c */
 RANK(LOCK_LEAF_UPSTREAM)        /* net/leaf/upstream.c */
 RANK(LOCK_ASKS)                 /* gossip/gossip.c */
-RANK(LOCK_FETCHES)              /* gossip/services/fetch.c */
-RANK(LOCK_KEY_NAMES)            /* gossip/services/key_names.c */
+RANK(LOCK_FETCHES)              /* gossip/fetch/fetch.c */
+RANK(LOCK_KEY_NAMES)            /* gossip/fetch/key_names.c */
 RANK(LOCK_EXPRESS)              /* gossip/services/express.c */
 RANK(LOCK_POSTS)                /* gossip/services/posts.c */
 RANK(LOCK_STREAMS)              /* gossip/services/streams.c */

@@ -6,8 +6,8 @@
 
 #include "core/locks.h"
 #include "core/minmax.h"
-#include "gossip/services/far_values.h"
-#include "gossip/replication/holdings.h"
+#include "gossip/fetch/far_values.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/lost_writes.h"
 #include "gossip/services/post_marks.h"
 #include "gossip/services/services.h"

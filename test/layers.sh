@@ -24,7 +24,7 @@ lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h
 gossip/replication: core lattice/ gossip/members gossip/gossip.h
-gossip/services: core lattice/ gossip/members gossip/replication gossip/express.h gossip/streams.h gossip/trips.h
+gossip/services: core lattice/ gossip/members gossip/replication gossip/services/express.h gossip/services/streams.h gossip/services/trips.h
 gossip: core lattice/ gossip/
 
 persist: core lattice/

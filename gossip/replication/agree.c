@@ -12,8 +12,8 @@
  *
  * `waits` is how many of the sender's own writes are not in the object store yet. A write is stable only when it is stored, too. */
 #include "gossip/members/flow.h"
-#include "gossip/replication/holdings.h"
-#include "gossip/replication/logged.h"
+#include "gossip/eviction/holdings.h"
+#include "gossip/eviction/logged.h"
 #include "gossip/replication/replication.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it

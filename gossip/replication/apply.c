@@ -3,7 +3,7 @@
  * Tied deltas are read twice. The first reading locks their shards, and checks that none has to wait. The second one applies them, so no
  * client sees one without the others. If one has to wait, all do (deferred.c), unless its shard is catching up. */
 #include "gossip/members/bundles.h"
-#include "gossip/replication/prefixes.h"
+#include "gossip/eviction/prefixes.h"
 #include "lattice/access/prefetch.h"
 #include "lattice/replication/missed_patches.h"
 #include "lattice/replication/resets.h"

@@ -14,7 +14,7 @@
 
 #include "gossip/replication/grace.h"
 #include "gossip/replication/replication.h"
-#include "gossip/replication/elsewhere.h"
+#include "gossip/eviction/elsewhere.h"
 #include "lattice/expiry/held.h"
 
 #define TICK_MS 100

@@ -19,7 +19,7 @@
  *
  * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
  *
- * A node that has room also waits for the values that came as ghosts (services/fill.c). Else the next node could be stopped while it has
+ * A node that has room also waits for the values that came as ghosts (fetch/fill.c). Else the next node could be stopped while it has
  * the only copies.
  *
  * After join_patience_ms without progress the node takes what it has, unless it is new or stranded (foreign.c). A time that the user has set counts
@@ -29,7 +29,7 @@
 #include <stdio.h>
 
 #include "core/minmax.h"
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 
 #define ALONE_MS 3000
 #define ALONE_TRIPS 6 /* two connections, a table and a digest */
@@ -276,7 +276,7 @@ static int64_t progress_of_writes(struct gossip *g) {
     return at_us;
 }
 
-/* In a new region, the first node by id fetches the values, and passes them on (services/fill.c). */
+/* In a new region, the first node by id fetches the values, and passes them on (fetch/fill.c). */
 static bool neighbour_copies(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];

@@ -19,7 +19,7 @@
 #include "gossip/replication/grace.h"
 #include "gossip/replication/pull_slices.h"
 #include "gossip/replication/replication.h"
-#include "gossip/replication/elsewhere.h"
+#include "gossip/eviction/elsewhere.h"
 #include "lattice/access/loans.h"
 #include "lattice/replication/ties.h"
 #include "lattice/invalidation/purges.h"

@@ -13,7 +13,7 @@
  *
  * A receipt counts for WAIT, and for a node that stops. Stability needs the peer's own counters from the same moment, and these are in
  * digests. A lost request or receipt is not repeated: the next digest replaces it. */
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 
 /* ------------------------------------------------------------------ asking */
 

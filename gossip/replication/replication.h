@@ -163,7 +163,7 @@ struct member_replication {
 struct replication {
     struct shard_view *shards;
     struct prefix *prefixes;   /* prefixes.c */
-    struct buf missed_patches; /* for all shards; services/outdated.c uses and frees them */
+    struct buf missed_patches; /* for all shards; fetch/outdated.c uses and frees them */
     atomic_bool ghosts_travel; /* holdings.c. It stays true, since ghosts outlive the region that sent them */
     struct {                   /* publish.c */
         LINE_GAP(before);

@@ -1,6 +1,6 @@
 /* Counts the peers that have the writes of a client, for WAIT. Receipts and digests report them. A ghost does not count (written.c). */
 #include "core/minmax.h"
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/services.h"
 #include "gossip/services/written.h"
 

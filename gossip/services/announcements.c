@@ -1,4 +1,4 @@
-/* Announcements (gossip/streams.h). They go to each member directly, also in other regions, so they show that the sender can be reached. */
+/* Announcements (gossip/services/streams.h). They go to each member directly, also in other regions, so they show that the sender can be reached. */
 #include "gossip/services/services.h"
 
 void gossip_on_announcement(struct gossip *g, enum announcement_topic topic, announcement_listener *listener, void *arg) {

@@ -9,7 +9,7 @@
  * Peers disconnect from a node that has announced its leave, and confirm nothing more. So it must ask first, and leave afterwards. */
 #include "gossip/services/before_stop.h"
 
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/services.h"
 
 #define SILENT_BEATS 2

@@ -2,7 +2,7 @@
  * way, so the time in a digest decides. Where it cannot, as at level 1 or with clocks that disagree, a pause is used instead. */
 #include "gossip/services/catch_up.h"
 
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/services.h"
 
 #define SKEW_MS 50 /* the assumed skew of the cluster time between two nodes */

@@ -13,7 +13,7 @@
  * also come first after a partition. A full queue drops its oldest copies, whose originals still arrive by the usual way. */
 #include "core/locks.h"
 #include "core/minmax.h"
-#include "gossip/express.h"
+#include "gossip/services/express.h"
 
 #include "gossip/services/services.h"
 

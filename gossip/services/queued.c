@@ -1,7 +1,7 @@
 #include "gossip/services/services.h"
 
-#include "gossip/replication/prefixes.h"
-#include "gossip/services/far_values.h"
+#include "gossip/eviction/prefixes.h"
+#include "gossip/fetch/far_values.h"
 
 #define COUNT_MS 5
 

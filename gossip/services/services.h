@@ -3,9 +3,9 @@
 #define ANNEAL_GOSSIP_SERVICES_H
 
 #include "gossip/replication/replication.h"
-#include "gossip/services/express.h"
+#include "gossip/services/express_state.h"
 #include "gossip/services/post_backlog.h"
-#include "gossip/services/streams.h"
+#include "gossip/services/streams_state.h"
 #include "gossip/services/requests.h"
 
 struct member_services {

@@ -1,4 +1,4 @@
-/* Peer streams (gossip/streams.h): the bytes of each direction are split into segments of one frame (gossip/MESSAGES.md).
+/* Peer streams (gossip/services/streams.h): the bytes of each direction are split into segments of one frame (gossip/MESSAGES.md).
  *
  * Each end draws its own number for the stream. The opener sends the receiver's number 0 until it is answered, and no bytes before that. So
  * a frame that is repeated after its stream has closed finds no stream, and no message is delivered twice.
@@ -9,7 +9,7 @@
  *
  * `streams.lock` guards the head of the list, and `out`, `closing` and `shown` of each stream. The lock of gossip guards all other
  * fields. */
-#include "gossip/services/streams.h"
+#include "gossip/services/streams_state.h"
 
 #include "core/locks.h"
 #include "core/minmax.h"

@@ -1,4 +1,4 @@
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 
 #include "gossip/services/services.h"
 

@@ -1,4 +1,4 @@
-/* Lists the writes of a client, so that its WAIT needs its own values and not those of other clients (replication/holdings.c).
+/* Lists the writes of a client, so that its WAIT needs its own values and not those of other clients (eviction/holdings.c).
  *
  * A node begins listing when it first meets a member that may have ghosts. For earlier writes it knows only the shards, so all values of
  * that time count.
@@ -15,8 +15,8 @@
 
 #include "core/locks.h"
 #include "gossip/members/bundles.h"
-#include "gossip/replication/holdings.h"
-#include "gossip/services/holders.h"
+#include "gossip/eviction/holdings.h"
+#include "gossip/fetch/holders.h"
 #include "gossip/services/services.h"
 
 #define LISTED_LEAST 32U

@@ -8,7 +8,7 @@
 #include "gossip/members/node_name.h"
 #include "gossip/services/inquiries.h"
 #include "gossip/services/requests.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 
 #define PATIENCE_US 1000000
 

@@ -3,7 +3,7 @@
 #include "core/big_endian.h"
 #include "core/pack.h"
 #include "gossip/replication/joining.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 #include "lattice/merging/merging.h"
 #include "net/node/node.h"
 

@@ -1,11 +1,11 @@
-/* Queues messages from streams (gossip/streams.h) for a thread that cannot work under the lock of gossip. */
+/* Queues messages from streams (gossip/services/streams.h) for a thread that cannot work under the lock of gossip. */
 #ifndef ANNEAL_NET_NODE_MAILBOX_H
 #define ANNEAL_NET_NODE_MAILBOX_H
 
 #include <pthread.h>
 
 #include "core/pack.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 
 /* Makes a thread call its step function soon. Any thread may ring, with any locks held. */
 struct waker {

@@ -4,7 +4,7 @@
 #ifndef ANNEAL_NET_NODE_NAME_SCAN_H
 #define ANNEAL_NET_NODE_NAME_SCAN_H
 
-#include "gossip/services/key_names.h"
+#include "gossip/fetch/key_names.h"
 #include "net/node/node.h"
 
 /* Starts as {0}. */

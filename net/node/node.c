@@ -6,7 +6,7 @@
 #include "core/hot.h"
 #include "core/locks.h"
 #include "core/patient.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 #include "gossip/services/touched.h"
 #include "lattice/cache/features.h"
 #include "lattice/merging/merging.h"

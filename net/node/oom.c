@@ -2,8 +2,8 @@
 
 #include "core/log.h"
 #include "core/minmax.h"
-#include "gossip/services/holders.h"
-#include "gossip/trips.h"
+#include "gossip/fetch/holders.h"
+#include "gossip/services/trips.h"
 #include "lattice/eviction/oldest.h"
 #include "lattice/eviction/oversized.h"
 #include "net/node/node.h"

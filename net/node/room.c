@@ -2,7 +2,7 @@
 
 #include "core/locks.h"
 #include "core/minmax.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "lattice/eviction/heat.h"
 #include "lattice/eviction/lacked.h"
 #include "net/node/defrag.h"
@@ -10,7 +10,7 @@
 #include "net/node/reclaim.h"
 #include "net/node/room_loading.h"
 #include "net/node/tier/tier.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "persist/archive/archive.h"
 
 #define AT_ONCE_BYTES 8192u /* that are freed in a shard while it is locked */

@@ -2,7 +2,7 @@
  *
  * A node with an SSD **spills** them first (node/tier/tier.h), whatever its policy is. The rest of this applies when it cannot.
  *
- * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/storage/ghosts.h, gossip/services/fetch.c). What
+ * A value that other nodes have is dropped here alone, and comes back when a client asks for it (lattice/storage/ghosts.h, gossip/fetch/fetch.c). What
  * happens to a cold key that cannot go in this way depends on the others:
  *
  *   no other members            it is deleted, as in Redis

@@ -2,9 +2,9 @@
 
 #include "core/minmax.h"
 #include "gossip/members/bundles.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "gossip/services/written.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "lattice/eviction/dots.h"
 #include "net/node/node.h"
 

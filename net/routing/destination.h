@@ -6,7 +6,7 @@
 #define ANNEAL_NET_ROUTING_DESTINATION_H
 
 #include "core/pack.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 #include "net/clients/host.h"
 #include "net/routing/locating/rule.h"
 #include "net/routing/locating/slot_map.h"

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "core/locks.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/sentinel.h"
 #include "net/clients/tracking.h"

@@ -1,7 +1,7 @@
 #include "net/slots/message_order.h"
 
 #include "core/locks.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/routing/forwarding/route.h"
 
 #define TOKENS_MAX 256U /* more than a cluster has nodes */

@@ -1,7 +1,7 @@
 #include "net/slots/relayed_writes.h"
 
 #include "gossip/services/written.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 
 #define VALUES_US 1000000 /* after this wait a ghost on the peer is enough, since a read fetches its value */
 #define PATIENCE_US 30000000

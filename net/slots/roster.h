@@ -1,4 +1,4 @@
-/* The nodes of all groups: the members of the mesh, each with the **announcement** that it sends about twice a second (gossip/streams.h).
+/* The nodes of all groups: the members of the mesh, each with the **announcement** that it sends about twice a second (gossip/services/streams.h).
  *
  *   announcement := flags view group-view map-hash map-weight holders keys bytes beacon(6) obstacle count quit* [capacity profile]
  *

@@ -6,7 +6,7 @@
 #include "core/locks.h"
 #include "core/minmax.h"
 #include "gossip/services/post_order.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/routing/invalidation/copy_streams.h"

@@ -3,7 +3,7 @@
 #include <ctype.h>
 
 #include "gossip/replication/grace.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "lattice/eviction/lacked.h"
 #include "lattice/merging/merging.h"
 #include "lattice/replication/lean.h"

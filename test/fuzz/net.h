@@ -3,7 +3,7 @@
 #ifndef ANNEAL_TEST_FUZZ_NET_H
 #define ANNEAL_TEST_FUZZ_NET_H
 
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 #include "net/node/node.h"
 #include "test/fuzz/fuzz.h"
 

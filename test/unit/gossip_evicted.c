@@ -1,4 +1,4 @@
-/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/services/fetch.c, elsewhere.c).
+/* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/fetch/fetch.c, elsewhere.c).
  * The node has format level 1 here, so it sends FETCH. The rules of SEEK, and lost keys, are in gossip_lost.c. */
 #include "lattice/cache/state.h" /* to see which writes a shard believes to be elsewhere */
 

@@ -1,5 +1,5 @@
 /* Copies of revocations and purges for other regions (gossip/services/express.c). net_far.c tests their effect. */
-#include "gossip/express.h"
+#include "gossip/services/express.h"
 #include "gossip_puppets.h"
 
 static int written;

@@ -3,7 +3,7 @@
 #define STEP_MS 2
 #include "test/unit/gossip_sides.h"
 
-#include "gossip/services/far_values.h"
+#include "gossip/fetch/far_values.h"
 #include "test/unit/texts.h"
 
 #define SHARDS 16U

@@ -1,6 +1,6 @@
 /* Values that other nodes lack: lost keys, passes that fetch all values, and the hand-over of a node that stops
- * (gossip/services/fetch.c, fill.c, handover.c). The rules of asking that hold at both format levels are in gossip_evicted.c. */
-#include "gossip/services/holders.h"
+ * (gossip/fetch/fetch.c, fill.c, handover.c). The rules of asking that hold at both format levels are in gossip_evicted.c. */
+#include "gossip/fetch/holders.h"
 #include "lattice/cache/state.h"
 
 #include "gossip_puppets.h"

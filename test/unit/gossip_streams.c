@@ -1,5 +1,5 @@
-/* Lines and announcements (gossip/streams.h) between two nodes, whose frames are lost, repeated and late. */
-#include "gossip/streams.h"
+/* Lines and announcements (gossip/services/streams.h) between two nodes, whose frames are lost, repeated and late. */
+#include "gossip/services/streams.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/gossip_pair.h"
 

@@ -1,5 +1,5 @@
 /* Commands that wait for another node or for the disk, and those that describe the other node. The clients a, b and c use p, and d uses q. */
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/waiters.h"
 #include "test/unit/net_null_disk.h"
 #include "test/unit/net_talk.h"

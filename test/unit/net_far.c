@@ -1,7 +1,7 @@
 /* Clients in two regions: waits that follow the round trip, ask-peers, and revocations that overtake deltas. */
 #include "test/unit/net_far.h"
 
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 
 /* ------------------------------------------------------------------- waits */
 

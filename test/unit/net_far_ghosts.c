@@ -1,5 +1,5 @@
 /* Two regions with a slow link. A ghost in the far one counts neither for WAIT, nor for a stop, nor for eviction
- * (gossip/replication/holdings.c). */
+ * (gossip/eviction/holdings.c). */
 #define _GNU_SOURCE
 #include "gossip/replication/replication.h"
 #include "gossip/services/before_stop.h"

@@ -6,7 +6,7 @@
 #include "test/unit/gossip_sides.h"
 
 #include "core/minmax.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 #include "gossip/members/flow.h"
 #include "net/leaf/wire/channel.h"
 #include "net/leaf/wire/link.h"

@@ -6,7 +6,7 @@
 #include "gossip/replication/grace.h"
 #include "gossip/services/before_stop.h"
 #include "gossip/services/written.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "lattice/access/loans.h"
 #include "net/commands/engine/audit.h"
 #include "net/slots/group.h"

@@ -1,5 +1,5 @@
 /* Commands of pub/sub: SUBSCRIBE, PUBLISH, PUBSUB and their kin (clients/pubsub.h). */
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/pubsub.h"
 
 #include "net/clients/session.h"

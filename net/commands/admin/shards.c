@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/session.h"
 #include "net/slots/group.h"
 

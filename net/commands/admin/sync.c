@@ -15,7 +15,7 @@
 #include "core/log.h"
 #include "gossip/services/catch_up.h"
 #include "gossip/services/touched.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"

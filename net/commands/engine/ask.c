@@ -13,7 +13,7 @@
  * The command is run from the beginning, since it has not been run yet, so `wait.begun` stays false. */
 #include "net/commands/engine/ask.h"
 
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/lookahead.h"
 #include "net/commands/engine/final.h"
 #include "net/commands/engine/patience.h"

@@ -18,7 +18,7 @@
 #include <time.h>
 
 #include "gossip/members/bundles.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "lattice/eviction/lacked.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"

@@ -8,7 +8,7 @@
 #include "core/minmax.h"
 #include "gossip/replication/file_loads.h"
 #include "gossip/replication/joining.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "lattice/access/readers.h"
 #include "net/clients/events.h"
 #include "net/clients/session.h"

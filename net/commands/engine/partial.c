@@ -1,6 +1,6 @@
 #include "net/commands/engine/partial.h"
 
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/steps.h"
 #include "net/node/tier/tier.h"

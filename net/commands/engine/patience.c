@@ -1,7 +1,7 @@
 #include "net/commands/engine/patience.h"
 
 #include "core/minmax.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/host.h"
 #include "net/options.h"
 

@@ -2,7 +2,7 @@
  *
  * A write to a revoked key is not run. It answers like one whose condition is false, such as SET with NX: 0 if its reply is a number, else nil.
  * Commands that only remove or read find no key. */
-#include "gossip/express.h"
+#include "gossip/services/express.h"
 #include "lattice/invalidation/revoked.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/final.h"

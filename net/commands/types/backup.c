@@ -6,9 +6,9 @@
 
 #include "core/big_endian.h"
 #include "gossip/services/catch_up.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "gossip/services/touched.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/permit.h"

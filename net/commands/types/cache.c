@@ -1,7 +1,7 @@
 /* Tags (lattice/invalidation/purges.h), and leases (cache.h). */
 #include "net/commands/types/cache.h"
 
-#include "gossip/express.h"
+#include "gossip/services/express.h"
 #include "net/commands/engine/code.h"
 #include "net/commands/engine/on_leaf.h"
 #include "net/commands/engine/monotonic.h"

@@ -5,7 +5,7 @@
  * first call to its last, as Redis promises. */
 #include <stdlib.h>
 
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "lattice/eviction/evicted_keys.h"
 #include "net/routing/routing.h"
 #include "net/clients/session.h"

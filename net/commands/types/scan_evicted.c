@@ -1,7 +1,7 @@
 #include "net/commands/types/scan_evicted.h"
 
 #include "core/minmax.h"
-#include "gossip/services/key_names.h"
+#include "gossip/fetch/key_names.h"
 #include "lattice/eviction/lacked.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/patience.h"

@@ -1,7 +1,7 @@
 /* Names the evicted keys that SCAN, KEYS and RANDOMKEY come across. Peers send the names, so no value is fetched.
  *
  * A scan that has to ask also **reads ahead**: the same round trip asks about many keys beyond its cursor, and later calls find the answers
- * in a cache (gossip/services/key_names.h). A key without a name is left out only if every member has said that it lacks the key, and the
+ * in a cache (gossip/fetch/key_names.h). A key without a name is left out only if every member has said that it lacks the key, and the
  * object store lacks it too. */
 #ifndef ANNEAL_NET_COMMANDS_TYPES_SCAN_EVICTED_H
 #define ANNEAL_NET_COMMANDS_TYPES_SCAN_EVICTED_H

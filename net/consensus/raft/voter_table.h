@@ -1,4 +1,4 @@
-/* A node's knowledge of the voters, from their announcements (gossip/streams.h): who leads, who votes, and which keys are decided. Every
+/* A node's knowledge of the voters, from their announcements (gossip/services/streams.h): who leads, who votes, and which keys are decided. Every
  * node has a voter table. Safety never depends on it: a leader that is outdated cannot commit, and a leader checks each key against its own
  * rule.
  *
@@ -6,7 +6,7 @@
 #ifndef ANNEAL_NET_CONSENSUS_RAFT_VOTER_TABLE_H
 #define ANNEAL_NET_CONSENSUS_RAFT_VOTER_TABLE_H
 
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 #include "net/node/mailbox.h"
 #include "net/routing/locating/rule.h"
 #include "persist/decided/raft_log.h"

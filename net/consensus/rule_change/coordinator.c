@@ -4,7 +4,7 @@
 
 #include "core/log.h"
 #include "core/minmax.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/waiters.h"
 #include "net/consensus/rule_change/keys.h"
 #include "net/consensus/rule_change/participant.h"

@@ -7,7 +7,7 @@
 
 #include "core/fifo.h"
 #include "core/pack.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 
 #define LONG_REPLY_BYTES (256U << 10)
 #define LONG_REQUEST_BYTES (1U << 20)

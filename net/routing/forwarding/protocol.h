@@ -1,4 +1,4 @@
-/* The protocol for forwarded requests. One stream (gossip/streams.h) carries the requests of all clients of a node. A message is a sequence
+/* The protocol for forwarded requests. One stream (gossip/services/streams.h) carries the requests of all clients of a node. A message is a sequence
  * of items, packed as in core/pack.h. The forwarding end (route.h) sends:
  *
  *   HELLO    origin lineage seen token the first item. origin: the sending process. seen: its last INDEX; 0 if no request is open.

@@ -1,6 +1,6 @@
 #include "net/routing/forwarding/script_kill.h"
 
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/routing/forwarding/route.h"
 #include "net/routing/routing.h"
 

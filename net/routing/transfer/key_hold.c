@@ -1,6 +1,6 @@
 #include "net/routing/transfer/key_hold.h"
 
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 #include "net/options.h"
 #include "net/routing/forwarding/protocol.h"
 #include "persist/archive/archive.h"

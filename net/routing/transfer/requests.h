@@ -6,7 +6,7 @@
 #define ANNEAL_NET_ROUTING_TRANSFER_REQUESTS_H
 
 #include "core/fifo.h"
-#include "gossip/streams.h"
+#include "gossip/services/streams.h"
 
 struct transfer_request {
     struct fifo_link link;

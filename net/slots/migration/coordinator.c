@@ -2,7 +2,7 @@
  * begins when all are answered. After a failure the coordinator disconnects, and later resumes from the slot map. */
 #include "core/log.h"
 #include "core/minmax.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/options.h"
 #include "net/routing/forwarding/protocol.h"
 #include "net/slots/migration/state.h"

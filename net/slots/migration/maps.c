@@ -8,7 +8,7 @@
  * back. */
 #include "core/big_endian.h"
 #include "core/log.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
 #include "net/slots/migration/state.h"

@@ -18,7 +18,7 @@
 #include <stdio.h>
 
 #include "core/log.h"
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/commands/rdb/values.h"
 #include "net/slots/migration/state.h"
 #include "persist/archive/archive.h"

@@ -2,7 +2,7 @@
  *
  * ANNEAL AWAIT needs the maps of the nodes in its token. And a process that was paused may have been forgotten meanwhile, so that slots have
  * migrated without it. It asks all nodes before its next write, since the announcements in its queues are stale. */
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/slots/migration/state.h"
 
 #define ANSWER_MS 2000 /* without an answer in this time, the node serves as in a partition */

@@ -3,7 +3,7 @@
  * A ready node comes first, then one of this region, then one that has all keys, then the one with the shortest round trip. Among equals
  * each node draws its own order, so the load spreads. A route keeps its node until that fails, or until there is a better one by the first
  * three measures. If the new node does not take the stream, for example since it lacks earlier writes, the route returns to the old one. */
-#include "gossip/trips.h"
+#include "gossip/services/trips.h"
 #include "net/clients/events.h"
 #include "net/routing/forwarding/route.h"
 #include "net/slots/migration/state.h"

@@ -1,6 +1,6 @@
 /* Tracks which applied writes reached a member with their values (holdings.c). Hold the lock of gossip. */
-#ifndef ANNEAL_GOSSIP_REPLICATION_HOLDINGS_H
-#define ANNEAL_GOSSIP_REPLICATION_HOLDINGS_H
+#ifndef ANNEAL_GOSSIP_EVICTION_HOLDINGS_H
+#define ANNEAL_GOSSIP_EVICTION_HOLDINGS_H
 
 #include "gossip/replication/replication.h"
 #include "lattice/eviction/dots.h"

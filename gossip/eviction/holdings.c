@@ -5,10 +5,10 @@
  *
  * A node that evicts makes a **survey** after each digest of such a member: it asks for all writes that are here. Its queries are
  * numbered, so that it knows when all are answered. A full member fetches no value by itself, so it is told to fetch while writers wait. */
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 
 #include "core/minmax.h"
-#include "gossip/replication/logged.h"
+#include "gossip/eviction/logged.h"
 #include "lattice/values/past.h"
 
 #define KNOWN_RANGES_MAX (1U << 18) /* per member. Beyond this, the member's answers are forgotten */

@@ -21,8 +21,8 @@
  *
  * A script that waits for a value keeps its shard locked. It gets the answer as **mail**, and reads it itself. */
 #include "core/locks.h"
-#include "gossip/services/far_values.h"
-#include "gossip/services/holders.h"
+#include "gossip/fetch/far_values.h"
+#include "gossip/fetch/holders.h"
 
 #define FETCHES_MAX 4096u /* at one time */
 #define PATIENCE_MS 5     /* besides four round trips */

@@ -2,8 +2,8 @@
  * name. So its answer waits for keys on the SSD, which are read back a few at a time, and for busy shards. */
 #include "core/glob.h"
 #include "core/minmax.h"
-#include "gossip/services/far_values.h"
-#include "gossip/services/key_names.h"
+#include "gossip/fetch/far_values.h"
+#include "gossip/fetch/key_names.h"
 
 #define ANSWER_BYTES (512U << 10)
 #define WAITING_MAX 64U /* a further question is dropped, and its sender asks again */

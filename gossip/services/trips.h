@@ -1,6 +1,6 @@
 /* The measured round trip, for waits that must not take a far peer for a silent one. Any thread, with any locks held. */
-#ifndef ANNEAL_GOSSIP_TRIPS_H
-#define ANNEAL_GOSSIP_TRIPS_H
+#ifndef ANNEAL_GOSSIP_SERVICES_TRIPS_H
+#define ANNEAL_GOSSIP_SERVICES_TRIPS_H
 
 #include <stdbool.h>
 #include <stdint.h>

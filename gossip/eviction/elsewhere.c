@@ -9,15 +9,15 @@
  * them.
  *
  * A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then keep their values,
- * until it has asked them for all that it lacks (services/fill.c). Its digests have the number of that **pass** while it learns no new
+ * until it has asked them for all that it lacks (fetch/fill.c). Its digests have the number of that **pass** while it learns no new
  * ghosts, and its ROOM has the same number for each member that it has asked.
  *
  * Between regions new ghosts may come all the time, so passes do not count there.
  * This node asks members with ghosts which values they have had (holdings.c). */
-#include "gossip/replication/elsewhere.h"
+#include "gossip/eviction/elsewhere.h"
 
-#include "gossip/replication/holdings.h"
-#include "gossip/replication/logged.h"
+#include "gossip/eviction/holdings.h"
+#include "gossip/eviction/logged.h"
 
 #define ELSEWHERE_MS 1000
 #define LOOK_AT_PEERS_MS 50

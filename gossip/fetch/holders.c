@@ -1,7 +1,7 @@
 /* Checks the members periodically, and keeps the results where client threads can read them without the lock of gossip. */
-#include "gossip/services/holders.h"
+#include "gossip/fetch/holders.h"
 
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/services.h"
 
 #define LOOK_MS 20

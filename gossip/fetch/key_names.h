@@ -1,6 +1,6 @@
 /* Asks members for the names of evicted keys, since a ghost has only their hashes. Any thread, with any shards locked. */
-#ifndef ANNEAL_GOSSIP_SERVICES_KEY_NAMES_H
-#define ANNEAL_GOSSIP_SERVICES_KEY_NAMES_H
+#ifndef ANNEAL_GOSSIP_FETCH_KEY_NAMES_H
+#define ANNEAL_GOSSIP_FETCH_KEY_NAMES_H
 
 #include "core/fifo.h"
 #include "core/sorted.h"

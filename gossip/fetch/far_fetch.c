@@ -1,6 +1,6 @@
 #include <stdlib.h>
 
-#include "gossip/services/far_values.h"
+#include "gossip/fetch/far_values.h"
 #include "lattice/eviction/lacked.h"
 #include "lattice/replication/lean.h"
 

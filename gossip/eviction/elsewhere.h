@@ -1,6 +1,6 @@
 /* Compares an evicting node's maxmemory with that of its peers (elsewhere.c). Any thread, with any locks held. */
-#ifndef ANNEAL_GOSSIP_REPLICATION_ELSEWHERE_H
-#define ANNEAL_GOSSIP_REPLICATION_ELSEWHERE_H
+#ifndef ANNEAL_GOSSIP_EVICTION_ELSEWHERE_H
+#define ANNEAL_GOSSIP_EVICTION_ELSEWHERE_H
 
 #include <stdbool.h>
 #include <stdint.h>

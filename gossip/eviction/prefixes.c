@@ -1,5 +1,5 @@
 #define _GNU_SOURCE /* memmem */
-#include "gossip/replication/prefixes.h"
+#include "gossip/eviction/prefixes.h"
 
 #include "lattice/values/patchable.h"
 

@@ -1,6 +1,6 @@
 /* Answers FETCH and SEEK (fetch.c). If some of the values are on the SSD (lattice/ssd/spill.h), the answer is **owed** until they are
  * read back. The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
-#include "gossip/services/far_values.h"
+#include "gossip/fetch/far_values.h"
 #include "lattice/replication/lean.h"
 
 #define ANSWER_BYTES (64U << 10) /* short keys are sent together, in messages of about this size */

@@ -1,11 +1,11 @@
 /* Queries about the holders of values where regions send each other ghosts (holders.c). Any thread, with any locks held. */
-#ifndef ANNEAL_GOSSIP_SERVICES_HOLDERS_H
-#define ANNEAL_GOSSIP_SERVICES_HOLDERS_H
+#ifndef ANNEAL_GOSSIP_FETCH_HOLDERS_H
+#define ANNEAL_GOSSIP_FETCH_HOLDERS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "gossip/replication/elsewhere.h"
+#include "gossip/eviction/elsewhere.h"
 
 struct gossip;
 struct shard;

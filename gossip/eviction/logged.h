@@ -7,8 +7,8 @@
  * tells which of two digests is older.
  *
  * Threads: hold the lock of gossip, and no shard. */
-#ifndef ANNEAL_GOSSIP_REPLICATION_LOGGED_H
-#define ANNEAL_GOSSIP_REPLICATION_LOGGED_H
+#ifndef ANNEAL_GOSSIP_EVICTION_LOGGED_H
+#define ANNEAL_GOSSIP_EVICTION_LOGGED_H
 
 #include "gossip/replication/replication.h"
 

@@ -3,8 +3,8 @@
  *
  *   prefix := 0 | length head hash           head: its first bytes, by which the sender finds it
  *   SUFFIX := key-hash hash front rest       HELD is front, the prefix and rest */
-#ifndef ANNEAL_GOSSIP_REPLICATION_PREFIXES_H
-#define ANNEAL_GOSSIP_REPLICATION_PREFIXES_H
+#ifndef ANNEAL_GOSSIP_EVICTION_PREFIXES_H
+#define ANNEAL_GOSSIP_EVICTION_PREFIXES_H
 
 #include "gossip/replication/replication.h"
 

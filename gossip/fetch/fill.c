@@ -11,9 +11,9 @@
  * A full node makes no pass. With a volatile- policy it still **scans** its ghosts for persistent keys, those without a TTL, and fetches
  * these. Where all nodes are full, such a value would otherwise never leave its writer's region. */
 #include "core/minmax.h"
-#include "gossip/replication/holdings.h"
-#include "gossip/services/far_values.h"
-#include "gossip/services/holders.h"
+#include "gossip/eviction/holdings.h"
+#include "gossip/fetch/far_values.h"
+#include "gossip/fetch/holders.h"
 #include "lattice/invalidation/cache_keys.h"
 #include "lattice/eviction/lacked.h"
 #include "lattice/eviction/oversized.h"

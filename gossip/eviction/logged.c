@@ -1,4 +1,4 @@
-#include "gossip/replication/logged.h"
+#include "gossip/eviction/logged.h"
 
 struct logged {
     uint64_t changes;

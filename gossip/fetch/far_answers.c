@@ -2,7 +2,7 @@
  * deleted meanwhile never travels. */
 #include <stdlib.h>
 
-#include "gossip/services/far_values.h"
+#include "gossip/fetch/far_values.h"
 #include "lattice/replication/lean.h"
 
 #define WANTS_MAX 8192U /* per queue. Further keys are dropped, and requested again */

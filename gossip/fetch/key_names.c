@@ -3,7 +3,7 @@
  *
  * A key that does not match the pattern gets KEY_NAME_MISMATCH and no name. Members of 0.4.0 ignore the pattern.
  * Other regions are asked only for the keys that this region has not named. */
-#include "gossip/services/key_names.h"
+#include "gossip/fetch/key_names.h"
 
 #include "core/glob.h"
 #include "core/locks.h"

@@ -1,7 +1,7 @@
 /* A fetched value does not fit its ghost if its key was written meanwhile. It need not cross the link again for that. An older value gets
  * the patches that it has missed (lattice/replication/missed_patches.h). A newer one waits a moment for its delta, which a relay may be
  * batching. */
-#include "gossip/services/far_values.h"
+#include "gossip/fetch/far_values.h"
 #include "lattice/replication/missed_patches.h"
 
 #define KEPT_BYTES_MAX (4U << 20)

@@ -2,13 +2,13 @@
  *
  *   WANT := number reason (shard + 1, key hash, prefix, is-part, count dot*)* 0       HELD answers
  *
- * The dots are those of the missing values. With `is-part`, the sender has the rest of the key, and gets only these. replication/prefixes.h
+ * The dots are those of the missing values. With `is-part`, the sender has the rest of the key, and gets only these. eviction/prefixes.h
  * describes the prefix. */
-#ifndef ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
-#define ANNEAL_GOSSIP_SERVICES_FAR_VALUES_H
+#ifndef ANNEAL_GOSSIP_FETCH_FAR_VALUES_H
+#define ANNEAL_GOSSIP_FETCH_FAR_VALUES_H
 
 #include "gossip/members/bundles.h"
-#include "gossip/replication/prefixes.h"
+#include "gossip/eviction/prefixes.h"
 #include "gossip/services/services.h"
 
 #define LACKED_DOTS_MAX 4096U

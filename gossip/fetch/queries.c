@@ -1,6 +1,6 @@
-/* Answers QUERY (replication/holdings.c), and fetches the values for which its sender waits, as for a client. Nothing is remembered: the
+/* Answers QUERY (eviction/holdings.c), and fetches the values for which its sender waits, as for a client. Nothing is remembered: the
  * sender asks again for as long as it waits. */
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/services.h"
 
 /* False: a slow script holds the shard. */

@@ -9,7 +9,7 @@
 #include <stdlib.h>
 
 #include "core/order.h"
-#include "gossip/replication/holdings.h"
+#include "gossip/eviction/holdings.h"
 #include "gossip/services/services.h"
 
 #define PATIENCE_MS 1000 /* plus four round trips */
