@@ -171,7 +171,7 @@ $(call obj,$(filter %_nng.c,$(NODE))): | nng-library
 raft-library:
 	@$(if $(RAFT_FILE),,echo "missing library: cowsql's raft 0.22.1 in $(RAFT)" \
 	    "(Debian 13: libraft-dev; on Debian 12 and 13, make program-deps provides it; elsewhere, make RAFT=prefix)" >&2; exit 1)
-$(call obj,$(filter net/consensus/raft/%,$(NODE))): | raft-library
+$(call obj,$(filter net/decided/raft/%,$(NODE))): | raft-library
 
 # gcc takes the variant that matches its flags. Most unit tests are not optimised.
 $(OBJ)/libc.h:

@@ -12,16 +12,16 @@ RANK(LOCK_LIVE_IMPORT)            /* net/import/live_posix.c */
 RANK(LOCK_TIER_PERSISTENCE)       /* net/node/tier/tier.c */
 RANK(LOCK_HEALTH_TICKING)         /* net/doctor/health.c */
 RANK(LOCK_DOCTOR_EXAMINING)       /* net/doctor/doctor.c */
-RANK(LOCK_RULE_CHANGE)            /* net/consensus/rule_change/participant.c */
+RANK(LOCK_RULE_CHANGE)            /* net/decided/rule_change/participant.c */
 RANK(LOCK_TLS_CHANGING)           /* net/tls/settings_openssl.c */
 RANK(LOCK_ACCOUNTS)               /* net/clients/accounts.c */
 RANK(LOCK_SENTINEL)               /* net/clients/sentinel.c */
 RANK(LOCK_REPLY_POSTS_RUNNING)    /* net/routing/forwarding/reply_posts.c */
-RANK(LOCK_HELD_MESSAGES_STEPPING) /* net/slots/held_messages.c */
+RANK(LOCK_HELD_MESSAGES_STEPPING) /* net/groups/held_messages.c */
 RANK(LOCK_LEAF_BROADCASTS)        /* net/leaf/messages.c */
 RANK(LOCK_MEMBER_MESSAGES)        /* net/leaf/member/messages.c */
 RANK(LOCK_MEMBER_FETCHES)         /* net/leaf/member/fetches.c */
-RANK(LOCK_VOTER)                  /* net/consensus/raft/voter.c */
+RANK(LOCK_VOTER)                  /* net/decided/raft/voter.c */
 
 /* Gossip. Its callbacks run under its lock. */
 RANK(LOCK_MESH_GOSSIP) /* gossip/gossip.c */
@@ -48,17 +48,17 @@ RANK(LOCK_SHARD)   /* lattice/shard.c */
 RANK(LOCK_LATCH)   /* lattice/access/readers.c */
 
 /* Groups, Raft and forwarding. */
-RANK(LOCK_GROUP_SERVING) /* net/slots/serving.c */
-RANK(LOCK_RUNNERS)       /* net/slots/runners.c */
-RANK(LOCK_RAFT_BACKUP)   /* net/consensus/backup.c */
-RANK(LOCK_VOTER_TABLE)   /* net/consensus/raft/voter_table.c */
+RANK(LOCK_GROUP_SERVING) /* net/groups/serving.c */
+RANK(LOCK_RUNNERS)       /* net/groups/runners.c */
+RANK(LOCK_RAFT_BACKUP)   /* net/decided/backup.c */
+RANK(LOCK_VOTER_TABLE)   /* net/decided/raft/voter_table.c */
 RANK(LOCK_ROUTE)         /* net/routing/forwarding/route.c */
-RANK(LOCK_ROSTER)        /* net/slots/roster.c */
+RANK(LOCK_ROSTER)        /* net/groups/roster.c */
 RANK(LOCK_REMOTE_COPIES) /* net/routing/serving/downstream.c */
 RANK(LOCK_COPY_STREAMS)  /* net/routing/invalidation/copy_streams.c */
-RANK(LOCK_HELD_MESSAGES) /* net/slots/held_messages.c */
+RANK(LOCK_HELD_MESSAGES) /* net/groups/held_messages.c */
 RANK(LOCK_MESSAGE_QUEUE) /* net/routing/forwarding/message_queue.c */
-RANK(LOCK_SENT_MESSAGES) /* net/slots/sent_messages.c */
+RANK(LOCK_SENT_MESSAGES) /* net/groups/sent_messages.c */
 
 /* Leaves, and the members that serve them. */
 RANK(LOCK_LEAF_FORWARDING) /* net/leaf/forwarding.c */
@@ -88,7 +88,7 @@ RANK(LOCK_STORE_QUEUE)         /* persist/store/work_queue.c */
 RANK(LOCK_HOST)               /* net/clients/host.c */
 RANK(LOCK_SCRIPTS)            /* net/clients/scripts.c */
 RANK(LOCK_DECIDED_SCRIPTS)    /* net/clients/scripts.c */
-RANK(LOCK_EVENT_STREAM)       /* net/slots/event_stream.c */
+RANK(LOCK_EVENT_STREAM)       /* net/groups/event_stream.c */
 RANK(LOCK_EXPIRY_EVENTS)      /* net/routing/invalidation/expiry_events.c */
 RANK(LOCK_PUBSUB)             /* net/clients/pubsub.c */
 RANK(LOCK_MONITORS)           /* net/clients/monitors.c */
@@ -118,13 +118,13 @@ RANK(LOCK_PAST)              /* lattice/values/past.c */
 RANK(LOCK_REPLICAS)          /* lattice/values/dot.c */
 RANK(LOCK_GOSSIP_KEYS)       /* gossip/gossip.c */
 RANK(LOCK_ROOM_PINS)         /* net/node/room.c */
-RANK(LOCK_GROUP)             /* net/slots/destination.c */
-RANK(LOCK_GLOBAL_STATE)      /* net/slots/global_state.c */
+RANK(LOCK_GROUP)             /* net/groups/destination.c */
+RANK(LOCK_GLOBAL_STATE)      /* net/groups/global_state.c */
 RANK(LOCK_SLOT_MAP)          /* net/routing/locating/slot_map.c */
-RANK(LOCK_SEEN_WRITES)       /* net/slots/message_order.c */
+RANK(LOCK_SEEN_WRITES)       /* net/groups/message_order.c */
 RANK(LOCK_REPLY_POSTS)       /* net/routing/forwarding/reply_posts.c */
 RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/node_request.c */
-RANK(LOCK_RAFT_BACKUP_ERROR) /* net/consensus/destination.c */
+RANK(LOCK_RAFT_BACKUP_ERROR) /* net/decided/destination.c */
 RANK(LOCK_LEAF_ORDER)        /* net/leaf/order.c */
 RANK(LOCK_IMPORTER)          /* net/import/importer_posix.c */
 RANK(LOCK_USERS)             /* net/users/users.c */
@@ -149,7 +149,7 @@ RANK(LOCK_TLS_CONTEXT)        /* net/tls/settings_openssl.c */
 /* Waking a thread, reading an option and logging work under all of the above. */
 RANK(LOCK_MAILBOX)           /* net/node/mailbox.c */
 RANK(LOCK_WORKER_READY)      /* net/clients/worker.c */
-RANK(LOCK_RULE_CHANGE_WAKER) /* net/consensus/rule_change/participant.c */
+RANK(LOCK_RULE_CHANGE_WAKER) /* net/decided/rule_change/participant.c */
 RANK(LOCK_JOBS)              /* net/main/jobs_posix.c */
 RANK(LOCK_SERVER_THREAD)     /* net/server/server_epoll.c */
 RANK(LOCK_BELL)              /* core/thread_posix.c */

@@ -33,16 +33,16 @@
 #include "net/commands/engine/command.h"
 #include "net/node/defrag.h"
 #include "net/routing/locating/cross_slot.h"
-#include "net/slots/overview.h"
+#include "net/groups/overview.h"
 #include "net/node/mesh.h"
 #include "net/options.h"
 #include "net/node/dropped_data.h"
 #include "net/node/tier/tier.h"
-#include "net/consensus/raft/voter_status.h"
+#include "net/decided/raft/voter_status.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
-#include "net/consensus/destination.h"
-#include "net/slots/group.h"
+#include "net/decided/destination.h"
+#include "net/groups/group.h"
 
 #define SERVER(X)                                                                                           \
     X(redis_version, TEXT, NONE, "the version of Redis whose commands and replies this node follows")       \

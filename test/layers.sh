@@ -5,7 +5,7 @@
 #     net/script     that room
 #     lattice/       that room and all rooms in it
 #     net/reply.h    that header alone
-# Clients, the gate and the server know routing only by routing.h, and routing knows neither net/slots nor net/consensus.
+# Clients, the gate and the server know routing only by routing.h, and routing knows neither net/groups nor net/decided.
 # The folders of net/routing count as one room, since a served command may be forwarded again.
 # A room can only use rooms that stand above it, so rooms form no circle. Single headers are the exceptions, each by its name.
 rooms() {
@@ -48,21 +48,21 @@ net/commands/rdb: core lattice/ persist/rdb net/commands/engine net/clients/wait
 net/server: core lattice/access/prefetch.h lattice/access/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
 
 net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/commands/rdb net/server net/options.h net/reply.h net/doctor/signs.h
-net/slots: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h
-net/consensus/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options.h
-net/consensus/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/consensus/destination.h net/consensus/replica.h net/options.h
-net/consensus: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/consensus/ net/options.h net/reply.h
+net/groups: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h
+net/decided/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options.h
+net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/decided/destination.h net/decided/replica/replica.h net/options.h
+net/decided: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/decided/ net/options.h net/reply.h
 
 net/leaf/wire: core gossip/members/congestion.h
-net/leaf/member: core net/slots/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/commands/types/memcached_check.h
+net/leaf/member: core net/groups/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/commands/types/memcached_check.h
 net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
 net/leaf: core net/dial net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
 
-net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/consensus/ net/options.h net/leaf/copies/copies.h net/leaf/order.h net/leaf/status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
-net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
-net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/doctor/signs.h
+net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/decided/ net/options.h net/leaf/copies/copies.h net/leaf/order.h net/leaf/status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
+net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/groups/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
+net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/groups net/decided/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/doctor/signs.h
 net/commands: net/commands/engine
-net/slots/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/server net/routing net/slots net/options.h
+net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/server net/routing net/groups net/options.h
 
 net/tls: core net/clients net/server net/options.h
 net/resp: core net/clients net/server net/commands/engine/renames.h
@@ -73,7 +73,7 @@ net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/imp
 net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/locating/slots.h net/import net/reply.h
 net/init: core net/users net/options.h
 net/peers: core net/dial net/node/
-net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/slots net/consensus/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/leaf/
+net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/groups net/decided/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/
 net/package: net/options.h

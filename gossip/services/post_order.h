@@ -1,4 +1,4 @@
-/* Lets the layer above delay the messages of PUBLISH until it has the writes before them (net/slots/message_order.h). */
+/* Lets the layer above delay the messages of PUBLISH until it has the writes before them (net/groups/message_order.h). */
 #ifndef ANNEAL_GOSSIP_SERVICES_POST_ORDER_H
 #define ANNEAL_GOSSIP_SERVICES_POST_ORDER_H
 

@@ -6,7 +6,7 @@
 #include "net/clients/accounts.h"
 #include "net/clients/login.h"
 #include "net/clients/ready.h"
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 #include "net/doctor/health.h"
 #include "net/http/failover.h"
 #include "net/http/files.h"
@@ -15,7 +15,7 @@
 #include "net/http/prometheus.h"
 #include "net/http/state.h"
 #include "net/options.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 #define STATE_MS 500    /* a user who looks at the page again within this time gets the same state */
 

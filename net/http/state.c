@@ -8,7 +8,7 @@
 #include "net/clients/slowlog.h"
 #include "net/doctor/doctor.h"
 #include "net/doctor/health.h"
-#include "net/slots/overview.h"
+#include "net/groups/overview.h"
 #include "net/http/json.h"
 #include "net/http/report.h"
 #include "net/leaf/copies/copies.h"
@@ -17,11 +17,11 @@
 #include "net/options.h"
 #include "net/node/tier/tier.h"
 #include "net/users/user.h"
-#include "net/consensus/raft/voter_status.h"
+#include "net/decided/raft/voter_status.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
-#include "net/consensus/destination.h"
-#include "net/slots/group.h"
+#include "net/decided/destination.h"
+#include "net/groups/group.h"
 
 #define HOT_SHOWN 10
 #define SLOW_SHOWN 10

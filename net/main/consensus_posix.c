@@ -2,8 +2,8 @@
 
 #include "core/log.h"
 #include "core/thread_posix.h"
-#include "net/consensus/rule_change/participant.h"
-#include "net/consensus/voting.h"
+#include "net/decided/rule_change/participant.h"
+#include "net/decided/voting.h"
 #include "net/main/archiver_posix.h"
 #include "persist/disk/disk_posix.h"
 

@@ -43,7 +43,7 @@
 #include "net/script/strings.h"
 #include "net/server/clients.h"
 #include "net/tls/tls.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 #define REMEMBER_US 1000000
 #define LAST_REPLIES_US 1000000

@@ -2,9 +2,9 @@
 
 #include "core/thread_posix.h"
 #include "net/server/clients.h"
-#include "net/slots/group.h"
-#include "net/slots/migration/migrator.h"
-#include "net/slots/serving.h"
+#include "net/groups/group.h"
+#include "net/groups/migration/migrator.h"
+#include "net/groups/serving.h"
 
 #define HAND_OVER_US 2000000
 #define LOOK_US 5000

@@ -129,7 +129,7 @@ void ssd_threads_stop(struct app *a);  /* call it after the last checkpoint, whi
 void ssd_threads_free(struct app *a);  /* after node_free */
 bool ssd_check(struct app *a);         /* for check_config */
 
-/* consensus_posix.c: the threads and the disk of a node with `voter yes` (net/consensus/voting.h). */
+/* consensus_posix.c: the threads and the disk of a node with `voter yes` (net/decided/voting.h). */
 
 /* Does nothing on other nodes. False: a->error says why. */
 bool consensus_threads_open(struct app *a, bool (*is_interrupted)(void *arg), void *arg);
@@ -137,7 +137,7 @@ bool consensus_threads_open(struct app *a, bool (*is_interrupted)(void *arg), vo
 void consensus_threads_hand_over(struct app *a);
 void consensus_threads_close(struct app *a); /* when no client is left */
 
-/* slots_posix.c: the threads of a node in a group (net/slots): slot migration, forwarded requests and global state. */
+/* slots_posix.c: the threads of a node in a group (net/groups): slot migration, forwarded requests and global state. */
 
 /* Call these in this order. They do nothing without the option `group`. False: a->error says why. */
 bool slots_threads_open(struct app *a);

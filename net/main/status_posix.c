@@ -3,7 +3,7 @@
 #include "core/daemon_posix.h"
 #include "core/thread_posix.h"
 #include "net/clients/ready.h"
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 #include "net/doctor/health.h"
 
 #define LOOK_US 1000000

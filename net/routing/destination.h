@@ -1,4 +1,4 @@
-/* A **destination** runs the commands whose keys are not on this node: the Raft leader (net/consensus), or a group (net/slots).
+/* A **destination** runs the commands whose keys are not on this node: the Raft leader (net/decided), or a group (net/groups).
  *
  * Each kind of destination fills in a `struct destination_kind`, and publishes a table that lists its keys. Routing reads these tables
  * without a lock, and includes no header of a destination. */

@@ -6,9 +6,9 @@
 #include "lattice/transfer/tombstones/tombstones.h"
 #include "net/clients/ready.h"
 #include "net/routing/forwarding/route.h"
-#include "net/slots/overview.h"
+#include "net/groups/overview.h"
 #include "sim/groups/trial.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 #define SETTLE_US (120 * SECOND_US)
 #define PROGRESS_US (20 * SECOND_US)

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "sim/groups/trial.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 #define THAW_US (15 * SECOND_US)
 #define QUICK_US (4 * SECOND_US) /* an error for a group that is down */

@@ -3,9 +3,9 @@
 
 #include "net/leaf/member/leaves.h"
 #include "net/node/mesh.h"
-#include "net/slots/serving.h"
+#include "net/groups/serving.h"
 #include "sim/groups/trial.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 #define HAND_OVER_US (2 * SECOND_US)
 #define LEAVING_US 200000

@@ -1,7 +1,7 @@
 /* Checks that a plan which cannot fit is refused, that a preview changes nothing, and that a cancelled plan ends. */
 #include <stdio.h>
 
-#include "net/slots/overview.h"
+#include "net/groups/overview.h"
 #include "sim/groups/trial.h"
 
 static const struct map *map_at(struct trial *t, uint32_t index) { return &host_group(&t->servers[index].host)->map; }

@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdio.h>
 
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 #include "net/routing/routing.h"
 #include "sim/groups/trial.h"
 

@@ -5,15 +5,15 @@
 #include "net/clients/accounts.h"
 #include "net/clients/events.h"
 #include "net/routing/forwarding/route.h"
-#include "net/consensus/rule_change/participant.h"
-#include "net/consensus/voting.h"
+#include "net/decided/rule_change/participant.h"
+#include "net/decided/voting.h"
 #include "net/server/request.h"
-#include "net/slots/serving.h"
-#include "net/slots/migration/migrator.h"
+#include "net/groups/serving.h"
+#include "net/groups/migration/migrator.h"
 #include "net/options.h"
 #include "sim/connection/padding.h"
 #include "sim/groups/trial.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 #define TICK_US 100000
 #define JOIN_LOOK_US 20000

@@ -3,8 +3,8 @@
 #include <stdio.h>
 
 #include "lattice/transfer/tombstones/tombstones.h"
-#include "net/slots/migration/state.h"
-#include "net/slots/plan.h"
+#include "net/groups/migration/state.h"
+#include "net/groups/plan.h"
 #include "sim/groups/trial.h"
 
 #define K " {stale}"

@@ -22,7 +22,7 @@
 #ifndef ANNEAL_SIM_GROUPS_TRIAL_H
 #define ANNEAL_SIM_GROUPS_TRIAL_H
 
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 #include "net/clients/worker.h"
 #include "sim/connection/connection.h"
 #include "sim/groups/groups.h"

@@ -9,7 +9,7 @@
 #ifndef ANNEAL_SIM_DECIDED_H
 #define ANNEAL_SIM_DECIDED_H
 
-#include "net/consensus/voting.h"
+#include "net/decided/voting.h"
 #include "sim/connection/connection.h"
 #include "sim/judges/history.h"
 #include "sim/judges/run.h"

@@ -8,7 +8,7 @@
  * - When all machines were lost (check_comes_back), the keys come back from the object store.
  * - FLUSHALL removes both kinds of keys. Without a majority it removes the merged ones, and says so. */
 #include "sim/judges/decided.h"
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 
 #define LOOK_US 50000
 #define PATIENCE_US INT64_C(60000000)

@@ -5,7 +5,7 @@
 #include <stdio.h>
 
 #include "sim/judges/decided.h"
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 
 #define LOOK_US 200000
 #define PATIENCE_US 8000000

@@ -8,7 +8,7 @@
  * A read needs a commit as a write does. The key "other" is in no history. */
 #include <assert.h>
 
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 #include "persist/decided/raft_log_file.h"
 #include "sim/judges/decided.h"
 

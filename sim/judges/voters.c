@@ -1,4 +1,4 @@
-/* Runs the shipped voters (net/consensus/voting.h) on the simulated nodes. Part 0 of a node is the thread of its clients, and the others are
+/* Runs the shipped voters (net/decided/voting.h) on the simulated nodes. Part 0 of a node is the thread of its clients, and the others are
  * those of its voter. */
 #include <assert.h>
 #include <stdio.h>

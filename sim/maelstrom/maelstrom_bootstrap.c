@@ -11,7 +11,7 @@
 #include "persist/decided/raft_log_file.h"
 #include "sim/maelstrom/maelstrom_state.h"
 
-#define SNAPSHOT_INDEX 2 /* as for founders in net/consensus/raft/membership.c */
+#define SNAPSHOT_INDEX 2 /* as for founders in net/decided/raft/membership.c */
 
 static struct entry rule_entry(const struct config *options) {
     struct buf rule = {0}, proposal = {0};

@@ -7,7 +7,7 @@
 #include <assert.h>
 #include <stdio.h>
 
-#include "net/consensus/voting.h"
+#include "net/decided/voting.h"
 #include "net/options.h"
 #include "sim/connection/connection.h"
 #include "sim/devices/disk.h"

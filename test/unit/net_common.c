@@ -1,5 +1,5 @@
 /* The facts that groups have in common: the laws of their join, and what clients see when groups have exchanged them. */
-#include "net/slots/global_facts.h"
+#include "net/groups/global_facts.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
 #include "test/unit/notes.h"

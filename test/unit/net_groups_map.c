@@ -1,4 +1,4 @@
-/* Slots, the map of their claims, and plans (net/slots). Random maps are compared with a model that has a claim for each slot. */
+/* Slots, the map of their claims, and plans (net/groups). Random maps are compared with a model that has a claim for each slot. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "net/slots/plan.h"
+#include "net/groups/plan.h"
 #include "test/unit/counted_memory.h"
 
 #define ROUNDS 200

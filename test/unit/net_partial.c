@@ -1,7 +1,7 @@
 /* Commands on collections whose large elements are still in another region (net/commands/engine/partial.h). */
 #include "test/unit/net_far.h"
 
-#include "net/consensus/rule_change/keys.h"
+#include "net/decided/rule_change/keys.h"
 
 /* The client d runs a script, in which L is a value that is too long to travel with its write. */
 static void write_far(const char *script) {

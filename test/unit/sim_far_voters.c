@@ -2,11 +2,11 @@
 #define _GNU_SOURCE
 #include "core/rng.h"
 #include "net/routing/forwarding/route.h"
-#include "net/consensus/voting.h"
-#include "net/consensus/raft/state.h"
+#include "net/decided/voting.h"
+#include "net/decided/raft/state.h"
 #include "sim/devices/disk.h"
 #include "test/unit/net_home.h"
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 
 #define TRIP_MS 200
 #define BYTES_A_MS 625 /* 5 Mbit/s */

@@ -11,8 +11,8 @@
 #include "lattice/transfer/tombstones/tombstones.h"
 #include "sim/groups/trial.h"
 #include "sim/world/world_state.h"
-#include "net/slots/group.h"
-#include "net/slots/migration/slot_keys.h"
+#include "net/groups/group.h"
+#include "net/groups/migration/slot_keys.h"
 
 #define LONG_US (1000 * SECOND_US)
 #define KEY "b" /* in slot 3300, which g0 has at first */

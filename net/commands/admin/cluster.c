@@ -9,13 +9,13 @@
 #include "gossip/services/trips.h"
 #include "lattice/access/loans.h"
 #include "net/commands/engine/audit.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 #include "net/clients/session.h"
 #include "net/commands/engine/command.h"
 #include "net/node/mesh.h"
 #include "net/options.h"
-#include "net/consensus/raft/voter_status.h"
-#include "net/consensus/destination.h"
+#include "net/decided/raft/voter_status.h"
+#include "net/decided/destination.h"
 
 /* -------------------------------------------------------------------- WAIT */
 

@@ -1,11 +1,11 @@
-/* ANNEAL GROUPS, REBALANCE and DRAIN. The latter two only write a plan (net/slots/claims.h), which the groups then follow by themselves. */
+/* ANNEAL GROUPS, REBALANCE and DRAIN. The latter two only write a plan (net/groups/claims.h), which the groups then follow by themselves. */
 #include "core/log.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/shards.h"
 #include "net/commands/engine/audit.h"
 #include "net/commands/engine/command.h"
-#include "net/slots/group.h"
-#include "net/slots/sizing.h"
+#include "net/groups/group.h"
+#include "net/groups/sizing.h"
 
 #define NO_GROUP "this node was started without the option group, so every node holds every key"
 

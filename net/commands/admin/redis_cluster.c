@@ -5,7 +5,7 @@
 #include "net/clients/session.h"
 #include "net/commands/admin/role.h"
 #include "net/commands/admin/shards.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 /* Returns false after an error. */
 static bool is_for_clusters(struct call *call) {

@@ -4,7 +4,7 @@
 
 #include "gossip/services/trips.h"
 #include "net/clients/session.h"
-#include "net/slots/group.h"
+#include "net/groups/group.h"
 
 static void add_shard(struct shown_cluster *c, const struct group_id *group, size_t from) {
     size_t count = c->nodes.len / sizeof(struct sentinel_node) - from;

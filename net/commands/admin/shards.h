@@ -8,7 +8,7 @@
 
 #include "net/clients/sentinel.h"
 #include "net/commands/engine/command.h"
-#include "net/slots/claims.h"
+#include "net/groups/claims.h"
 
 struct shown_shard {
     struct group_id group;

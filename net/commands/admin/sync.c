@@ -20,7 +20,7 @@
 #include "net/commands/engine/patience.h"
 #include "net/commands/engine/permit.h"
 #include "net/commands/engine/slices.h"
-#include "net/consensus/destination.h"
+#include "net/decided/destination.h"
 #include "net/routing/cross_group/fan_out.h"
 #include "net/routing/forwarding/forward.h"
 #include "persist/crc32c.h"

@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "net/commands/engine/audit.h"
-#include "net/consensus/destination.h"
-#include "net/consensus/raft/voter_status.h"
+#include "net/decided/destination.h"
+#include "net/decided/raft/voter_status.h"
 #include "net/routing/forwarding/forward_call.h"
 
 #define LOOK_US 20000

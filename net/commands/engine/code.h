@@ -24,7 +24,7 @@ void code_count_flush(struct call *call);
 /* Calls `visit` for all texts of a kind, in no order, with the shard locked. */
 void code_each(struct call *call, enum code_kind kind, void (*visit)(void *arg, struct bytes name, struct bytes text), void *arg);
 
-/* Sends changes of what the whole cluster shares to the other groups (slots/global_state.h), and frees them. */
+/* Sends changes of what the whole cluster shares to the other groups (groups/global_state.h), and frees them. */
 void call_tell_groups(const struct call *call, struct buf *news);
 
 /* FLUSHALL of this shard, which is locked: scripts and libraries stay. */

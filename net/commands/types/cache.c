@@ -8,7 +8,7 @@
 #include "net/doctor/signs.h"
 #include "net/routing/forwarding/reply_posts.h"
 #include "net/routing/routing.h"
-#include "net/slots/global_facts.h"
+#include "net/groups/global_facts.h"
 
 /* -------------------------------------------------------------------- tags */
 

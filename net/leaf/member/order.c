@@ -13,7 +13,7 @@
 #include "net/leaf/member/invalidations.h"
 #include "net/routing/destination.h"
 #include "net/routing/routing.h"
-#include "net/slots/global_facts.h"
+#include "net/groups/global_facts.h"
 
 #define LOOK_US (250 * MS)
 #define ROUND_US (5 * SECOND_US) /* at least; by then the members' disks have the writes, too */

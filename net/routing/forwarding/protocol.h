@@ -10,7 +10,7 @@
  *   END      session                   the client is gone
  *   UNBLOCK  session with-error        CLIENT UNBLOCK, for the batch's next command that blocks
  *   LEAVE                              asks for GOODBYE
- *   FACTS    text                      recent purges and other global state (net/slots/global_state.h) that later requests must see
+ *   FACTS    text                      recent purges and other global state (net/groups/global_state.h) that later requests must see
  *   RESUME   session                   answers PAUSED, once the client has read its replies
  *
  *   request := session number database flags request-tag watches user rules libraries count script* (unnamed argc argument*)*
@@ -38,9 +38,9 @@
  *   REQUEST_PIECE piece                the serving end answers with an empty message, so that the next one is sent
  *   LONG_REQUEST  session is-logged    in place of the REQUEST whose pieces have come
  *   REPLY_PIECE   piece                the `bytes` of a REPLY with REPLY_IN_PIECES. They may precede or follow it
- * And between groups, for the order of messages (net/slots/message_order.h):
+ * And between groups, for the order of messages (net/groups/message_order.h):
  *   WROTE         token                from the serving end: covers the writes whose replies follow
- *   AWAIT         id token             asks for REACHED. With HELLO, it delays WELCOME instead (net/slots/message_order.h)
+ *   AWAIT         id token             asks for REACHED. With HELLO, it delays WELCOME instead (net/groups/message_order.h)
  *   BEHIND                             a heartbeat of the serving end during that delay
  *   REACHED       id                   the serving node has the token's writes, and has sent their STALE
  *   UNREACHABLE   id                   it reaches no node that has them

@@ -29,7 +29,7 @@ void event_backlog_add(struct event_backlog *b, struct node *node, struct bytes 
 void event_backlog_expire(struct event_backlog *b, struct node *node); /* call it from time to time */
 void event_backlog_clear(struct event_backlog *b, struct node *node);
 
-/* Records the writes of a group whose keyspace events a node has received (net/slots/event_stream.h). It is a version vector over all
+/* Records the writes of a group whose keyspace events a node has received (net/groups/event_stream.h). It is a version vector over all
  * shards: a **source** is the hash of a shard and a replica. Not thread-safe.
  *
  *   cursor := is-whole since time count (source counter)*      packed as in core/pack.h. Unless it is whole, it has only changes */

@@ -12,7 +12,7 @@ enum key_kinds { KEYS_NONE = 0, KEYS_MERGED = 1, KEYS_DECIDED = 2, KEYS_BOTH = 3
 /* Appends the configured rule; nothing if no key is decided. */
 void rule_text_of(const struct config *config, struct buf *out);
 
-/* The rule as the Raft log and the voters' announcements have it. While it changes (net/consensus/rule_change), its text is longer:
+/* The rule as the Raft log and the voters' announcements have it. While it changes (net/decided/rule_change), its text is longer:
  *
  *   text := current | 0 phase is-first current next        packed as core/pack.h says; the second form needs format level 3 */
 enum rule_phase {

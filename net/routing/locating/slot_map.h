@@ -1,4 +1,4 @@
-/* The slot map says which group has a key. net/slots publishes it, and commands read it without a lock.
+/* The slot map says which group has a key. net/groups publishes it, and commands read it without a lock.
  *
  * A change for one shard is published while that shard is locked. So a command that has checked its keys under their locks may write them,
  * and a migration that has frozen a shard sees all such writes.

@@ -1,8 +1,8 @@
 /* A **downstream** is a node that forwards requests here, on one stream (forwarding/protocol.h). This file reads the items that concern the
  * whole stream, and passes those of each session on to a share (share.h).
  *
- * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/consensus/leadership.c), or the serving code of a node in a
- * group (net/slots/serving.h). Threads: one at a time, unless a field says otherwise. */
+ * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/decided/leadership.c), or the serving code of a node in a
+ * group (net/groups/serving.h). Threads: one at a time, unless a field says otherwise. */
 #ifndef ANNEAL_NET_ROUTING_SERVING_DOWNSTREAM_H
 #define ANNEAL_NET_ROUTING_SERVING_DOWNSTREAM_H
 
@@ -42,11 +42,11 @@ struct downstream {
     /* The state of other files. Each pointer may be NULL. */
     struct forwarded_scripts *scripts;
     struct session *listener;                 /* tracks keys for the downstream, in a group */
-    struct group_shares *shares;              /* net/slots/runners.h */
-    struct relayed_writes *relayed;           /* net/slots/relayed_writes.h */
+    struct group_shares *shares;              /* net/groups/runners.h */
+    struct relayed_writes *relayed;           /* net/groups/relayed_writes.h */
     struct downstream_copies *_Atomic copies; /* invalidation/copy_streams.h. Any thread */
     pthread_mutex_t copies_lock;              /* held to create, add to or end `copies` */
-    struct event_progress {                   /* net/slots/event_stream.h */
+    struct event_progress {                   /* net/groups/event_stream.h */
         struct event_cursor cursor;           /* of EVENTS_SINCE, until that is answered */
         int64_t expired_since_ms;             /* of EXPIRED_SINCE, until that is answered */
         bool has_cursor;                      /* a whole CURSOR was sent */
