@@ -8,12 +8,12 @@
  * need a line moved. Each line names the file that creates the lock. Define RANK before including this list. */
 #ifdef RANK
 /* Held for a whole job, which may run commands or ask gossip. */
-RANK(LOCK_LIVE_IMPORT)            /* net/import/live_posix.c */
+RANK(LOCK_LIVE_IMPORT)            /* net/tools/import/live_posix.c */
 RANK(LOCK_TIER_PERSISTENCE)       /* net/node/tier/tier.c */
-RANK(LOCK_HEALTH_TICKING)         /* net/doctor/health.c */
-RANK(LOCK_DOCTOR_EXAMINING)       /* net/doctor/doctor.c */
+RANK(LOCK_HEALTH_TICKING)         /* net/tools/doctor/health.c */
+RANK(LOCK_DOCTOR_EXAMINING)       /* net/tools/doctor/doctor.c */
 RANK(LOCK_RULE_CHANGE)            /* net/decided/rule_change/participant.c */
-RANK(LOCK_TLS_CHANGING)           /* net/tls/settings_openssl.c */
+RANK(LOCK_TLS_CHANGING)           /* net/frontend/tls/settings_openssl.c */
 RANK(LOCK_ACCOUNTS)               /* net/clients/accounts.c */
 RANK(LOCK_SENTINEL)               /* net/clients/sentinel.c */
 RANK(LOCK_REPLY_POSTS_RUNNING)    /* net/routing/forwarding/reply_posts.c */
@@ -65,7 +65,7 @@ RANK(LOCK_LEAF_FORWARDING) /* net/leaf/forwarding.c */
 RANK(LOCK_LEAF_FETCHES)    /* net/leaf/copies/copies.c */
 RANK(LOCK_LEAF_MESSAGES)   /* net/leaf/messages.c */
 RANK(LOCK_MEMBER_LEAVES)   /* net/leaf/member/leaves.c */
-RANK(LOCK_DEPENDENCIES)    /* net/commands/engine/dependencies.c */
+RANK(LOCK_DEPENDENCIES)    /* net/engine/dependencies.c */
 
 /* Persistence. */
 RANK(LOCK_WAL_GATHERED)        /* persist/disk/batches.c */
@@ -126,7 +126,7 @@ RANK(LOCK_REPLY_POSTS)       /* net/routing/forwarding/reply_posts.c */
 RANK(LOCK_FORWARDED_SCRIPTS) /* net/routing/serving/node_request.c */
 RANK(LOCK_RAFT_BACKUP_ERROR) /* net/decided/destination.c */
 RANK(LOCK_LEAF_ORDER)        /* net/leaf/order.c */
-RANK(LOCK_IMPORTER)          /* net/import/importer_posix.c */
+RANK(LOCK_IMPORTER)          /* net/tools/import/importer_posix.c */
 RANK(LOCK_USERS)             /* net/users/users.c */
 RANK(LOCK_AUDIT_LOG)         /* net/clients/audit_log.c */
 RANK(LOCK_DENIALS)           /* net/users/denials.c */
@@ -135,23 +135,23 @@ RANK(LOCK_COUNTS)            /* net/clients/counts.c */
 RANK(LOCK_HOTKEYS)           /* net/clients/hotkeys.c */
 RANK(LOCK_LATENCY)           /* net/clients/latency.c */
 RANK(LOCK_SLOWLOG)           /* net/clients/slowlog.c */
-RANK(LOCK_DOCTOR_EVIDENCE)   /* net/doctor/doctor.c */
-RANK(LOCK_DOCTOR_FINDINGS)   /* net/doctor/doctor.c */
-RANK(LOCK_HEALTH_TEXTS)      /* net/doctor/health.c */
+RANK(LOCK_DOCTOR_EVIDENCE)   /* net/tools/doctor/doctor.c */
+RANK(LOCK_DOCTOR_FINDINGS)   /* net/tools/doctor/doctor.c */
+RANK(LOCK_HEALTH_TEXTS)      /* net/tools/doctor/health.c */
 
 /* Sockets. */
 RANK(LOCK_PEERS_CONTROL)      /* net/peers/peer_nng.c */
 RANK(LOCK_PEERS_BROADCASTING) /* net/peers/peer_nng.c */
 RANK(LOCK_PEERS)              /* net/peers/peer_nng.c */
 RANK(LOCK_RESOLVER)           /* net/dial/resolver_posix.c */
-RANK(LOCK_TLS_CONTEXT)        /* net/tls/settings_openssl.c */
+RANK(LOCK_TLS_CONTEXT)        /* net/frontend/tls/settings_openssl.c */
 
 /* Waking a thread, reading an option and logging work under all of the above. */
 RANK(LOCK_MAILBOX)           /* net/node/mailbox.c */
 RANK(LOCK_WORKER_READY)      /* net/clients/worker.c */
 RANK(LOCK_RULE_CHANGE_WAKER) /* net/decided/rule_change/participant.c */
 RANK(LOCK_JOBS)              /* net/main/jobs_posix.c */
-RANK(LOCK_SERVER_THREAD)     /* net/server/server_epoll.c */
+RANK(LOCK_SERVER_THREAD)     /* net/frontend/server/server_epoll.c */
 RANK(LOCK_BELL)              /* core/thread_posix.c */
 RANK(LOCK_CONFIG_SETTING)    /* core/config.c */
 RANK(LOCK_CONFIG_TEXTS)      /* core/config.c */

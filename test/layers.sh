@@ -4,7 +4,7 @@
 # A room is a folder, without the folders in it. Its line says what its files may include besides each other:
 #     net/script     that room
 #     lattice/       that room and all rooms in it
-#     net/reply.h    that header alone
+#     net/reply/reply.h    that header alone
 # Clients, the gate and the server know routing only by routing.h, and routing knows neither net/groups nor net/decided.
 # The folders of net/routing count as one room, since a served command may be forwarded again.
 # A room can only use rooms that stand above it, so rooms form no circle. Single headers are the exceptions, each by its name.
@@ -38,45 +38,45 @@ persist/backup: core lattice/ persist
 persist/inspect: core lattice/ persist/
 
 net/node/tier: core lattice/ gossip/ persist/ net/node/node.h net/node/room_loading.h
-net/node: core lattice/ gossip/ persist/ net/node/tier net/options.h
+net/node: core lattice/ gossip/ persist/ net/node/tier net/options/options.h
 net/dial: core
 net/users: core
-net/script: core lattice/ net/reply.h
-net/clients: core net/leaf/upstream.h net/leaf/status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options.h net/reply.h net/routing/routing.h net/doctor/doctor.h
-net/commands/engine: core lattice/ gossip/ persist/disk persist/backup net/node/ net/users net/script net/clients net/options.h net/reply.h net/routing/routing.h net/doctor/signs.h
-net/commands/rdb: core lattice/ persist/rdb net/commands/engine net/clients/wait.h
-net/server: core lattice/access/prefetch.h lattice/access/readers.h net/node/ net/clients net/commands/engine net/routing/routing.h
+net/script: core lattice/ net/reply/reply.h
+net/clients: core net/leaf/upstream.h net/clients/leaf_status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options/options.h net/reply/reply.h net/routing/routing.h net/tools/doctor/doctor.h
+net/engine: core lattice/ gossip/ persist/disk persist/backup net/node/ net/users net/script net/clients net/options/options.h net/reply/reply.h net/routing/routing.h net/tools/doctor/signs.h
+net/commands/rdb: core lattice/ persist/rdb net/engine net/clients/wait.h
+net/frontend/server: core lattice/access/prefetch.h lattice/access/readers.h net/node/ net/clients net/engine net/routing/routing.h
 
-net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/commands/rdb net/server net/options.h net/reply.h net/doctor/signs.h
-net/groups: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/engine net/routing net/options.h net/reply.h
-net/decided/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options.h
-net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/decided/destination.h net/decided/replica/replica.h net/options.h
-net/decided: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/routing net/decided/ net/options.h net/reply.h
+net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/commands/rdb net/frontend/server net/options/options.h net/reply/reply.h net/tools/doctor/signs.h
+net/groups: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/routing net/options/options.h net/reply/reply.h
+net/decided/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options/options.h
+net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/decided/destination.h net/decided/replica/replica.h net/options/options.h
+net/decided: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/routing net/decided/ net/options/options.h net/reply/reply.h
 
 net/leaf/wire: core gossip/members/congestion.h
-net/leaf/member: core net/groups/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/commands/types/memcached_check.h
-net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
-net/leaf: core net/dial net/peers/address.h net/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/commands/engine net/commands/rdb persist/rdb net/server net/routing net/leaf/wire net/options.h net/reply.h net/leaf/copies
+net/leaf/member: core net/groups/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/engine net/commands/rdb persist/rdb net/frontend/server net/routing net/leaf/wire net/options/options.h net/reply/reply.h net/frontend/memcached/commands/memcached_check.h
+net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/engine net/commands/rdb persist/rdb net/frontend/server net/routing net/leaf/wire net/options/options.h net/reply/reply.h net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
+net/leaf: core net/dial net/peers/address.h net/frontend/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/engine net/commands/rdb persist/rdb net/frontend/server net/routing net/leaf/wire net/options/options.h net/reply/reply.h net/leaf/copies
 
-net/doctor: core lattice/ gossip/ net/clients net/commands/engine net/routing net/decided/ net/options.h net/leaf/copies/copies.h net/leaf/order.h net/leaf/status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
-net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/commands/engine net/commands/rdb net/routing net/groups/global_facts.h net/metrics.h net/options.h net/doctor/signs.h
-net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/commands/engine net/commands/rdb net/routing net/groups net/decided/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/doctor/signs.h
-net/commands: net/commands/engine
-net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/server net/routing net/groups net/options.h
+net/tools/doctor: core lattice/ gossip/ net/clients net/engine net/routing net/decided/ net/options/options.h net/leaf/copies/copies.h net/leaf/order.h net/clients/leaf_status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
+net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/engine net/commands/rdb net/routing net/groups/global_facts.h net/metrics.h net/options/options.h net/tools/doctor/signs.h
+net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/engine net/commands/rdb net/routing net/groups net/decided/ net/metrics.h net/options/options.h net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/tools/doctor/signs.h
+net/commands: net/engine
+net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/frontend/server net/routing net/groups net/options/options.h
 
-net/tls: core net/clients net/server net/options.h
-net/resp: core net/clients net/server net/commands/engine/renames.h
-net/memcached: core net/clients net/commands/ net/server net/routing/routing.h
-net/rest: core net/clients net/commands/engine net/server net/options.h net/reply.h net/leaf/blocking.h net/routing/cross_group/merge_replies.h
-net/import: core net/dial net/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/server net/resp net/options.h net/reply.h net/routing/routing.h net/routing/locating/slots.h
-net/import/files: core lattice/ persist/disk persist/archive persist/rdb net/import net/node net/commands/ net/options.h net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h net/doctor/health.h gossip/replication/file_loads.h
-net/backup: core lattice/values persist/backup net/commands/engine/renames.h net/routing/locating/slots.h net/import net/reply.h
-net/init: core net/users net/options.h
+net/frontend/tls: core net/clients net/frontend/server net/options/options.h
+net/frontend/resp: core net/clients net/frontend/server net/engine/renames.h
+net/frontend/memcached: core net/clients net/commands/ net/frontend/server net/routing/routing.h
+net/frontend/rest: core net/clients net/engine net/frontend/server net/options/options.h net/reply/reply.h net/leaf/blocking.h net/routing/cross_group/merge_replies.h
+net/tools/import: core net/dial net/frontend/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/frontend/server net/frontend/resp net/options/options.h net/reply/reply.h net/routing/routing.h net/routing/locating/slots.h
+net/tools/import/files: core lattice/ persist/disk persist/archive persist/rdb net/tools/import net/node net/commands/ net/options/options.h net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h net/tools/doctor/health.h gossip/replication/file_loads.h
+net/tools/backup: core lattice/values persist/backup net/engine/renames.h net/routing/locating/slots.h net/tools/import net/reply/reply.h
+net/tools/init: core net/users net/options/options.h
 net/peers: core net/dial net/node/
-net/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/commands/engine net/server net/groups net/decided/ net/metrics.h net/options.h net/doctor/doctor.h net/doctor/health.h net/doctor/key_report.h net/leaf/
+net/frontend/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/groups net/decided/ net/metrics.h net/options/options.h net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/
-net/package: net/options.h
+net/package: net/options/options.h
 
 sim/devices: core persist/disk persist/store
 sim/locks: core

@@ -1,5 +1,5 @@
 /* While a backup runs, each member notes the keys that its clients have **touched** with writes of several keys, such as RENAME. Only the
- * writer's node knows these, since peers get each shard by itself. The backup collects them in rounds (net/backup/take.c).
+ * writer's node knows these, since peers get each shard by itself. The backup collects them in rounds (net/tools/backup/take.c).
  *
  * Any thread. No shard may be locked for the calls on a poll. */
 #ifndef ANNEAL_GOSSIP_SERVICES_TOUCHED_H

@@ -7,7 +7,7 @@
 #include "core/log.h"
 #include "net/clients/session.h"
 #include "net/node/stamps.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/routing.h"
 #include "net/users/versions.h"
 

@@ -1,4 +1,4 @@
-/* Writes the lines of commands that change much to the log file, at a bounded rate (commands/engine/audit.h makes them).
+/* Writes the lines of commands that change much to the log file, at a bounded rate (engine/audit.h makes them).
  *
  * Each pair of a command and a user has a limit of its own, so that a loop of CONFIG SET hides no FLUSHALL. Of the lines beyond a limit,
  * the last one follows some seconds later, with their count. Any thread, with any locks held. */

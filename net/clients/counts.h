@@ -7,7 +7,7 @@
  * right on average, whatever the load, and a command that was called a few times only has all its calls in them. All other commands are
  * timed always.
  *
- * A command is known by its number, the index for command_at (commands/engine/command.h). */
+ * A command is known by its number, the index for command_at (engine/command.h). */
 #ifndef ANNEAL_NET_CLIENTS_COUNTS_H
 #define ANNEAL_NET_CLIENTS_COUNTS_H
 

@@ -8,7 +8,7 @@
 #include "net/clients/host.h"
 #include "net/clients/pubsub_leaves.h"
 #include "net/clients/types.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/routing.h"
 
 struct events {

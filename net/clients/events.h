@@ -3,7 +3,7 @@
  *
  *     shard     tells what changes at its keys (shard_observe_changes)
  *     here      collects that, a struct key_event for each key, until the command ends, or the shard is unlocked
- *     then      commands/engine/notify.c names the event as Redis does, by the command. What other nodes did, and expiries, are named here
+ *     then      engine/notify.c names the event as Redis does, by the command. What other nodes did, and expiries, are named here
  *
  * Of a change that another node made, only its result is known, not the command. So it has the name of the plainest command that has this
  * result:

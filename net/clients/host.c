@@ -10,11 +10,11 @@
 #include "net/clients/slowlog.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"
-#include "net/doctor/doctor.h"
+#include "net/tools/doctor/doctor.h"
 #include "net/leaf/member/leaves.h"
 #include "net/leaf/upstream.h"
 #include "net/node/defrag.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/routing.h"
 
 /* Without a limit for each client, one may use what all of them may use together. */

@@ -47,7 +47,7 @@ struct host_ports {
     struct process_usage (*usage)(void *arg);
     uint64_t (*memory_bytes)(void); /* that the process may use */
     void (*traffic)(void *arg, struct host_traffic *out); /* fills in all but at_us and commands */
-    /* ANNEAL IMPORT: see net/import/importer_posix.h. */
+    /* ANNEAL IMPORT: see net/tools/import/importer_posix.h. */
     const char *(*import_begin)(void *arg, struct bytes url, bool is_cluster);
     bool (*import_end)(void *arg);
     void (*import_status)(void *arg, struct import_status *out);
@@ -152,7 +152,7 @@ struct host {
     _Atomic int64_t paused_until_us;
     atomic_bool paused_all;
     struct lanes commands; /* how many were run */
-    _Atomic uint8_t doctor_samples[448]; /* left in this second (net/doctor/signs.h) */
+    _Atomic uint8_t doctor_samples[448]; /* left in this second (net/tools/doctor/signs.h) */
     LINE_GAP(before_counters);
 #define X(name, ...) _Atomic uint64_t name;
     HOST_COUNTERS(X)

@@ -1,4 +1,4 @@
-/* The progress of an import (net/import), for INFO. */
+/* The progress of an import (net/tools/import), for INFO. */
 #ifndef ANNEAL_NET_CLIENTS_IMPORT_STATUS_H
 #define ANNEAL_NET_CLIENTS_IMPORT_STATUS_H
 

@@ -4,7 +4,7 @@
 
 #include "core/locks.h"
 #include "net/clients/host.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 const char *const latency_event_names[LATENCY_EVENT_COUNT] = {
 #define X(symbol, name, about) name,

@@ -3,7 +3,7 @@
  *     #!lua name=mylib
  *     redis.register_function('hello', function(keys, args) return 'hello ' .. args[1] end)
  *
- * All nodes know the same libraries (commands/engine/code.h). Each thread that calls functions compiles them for itself. So variables that functions of a
+ * All nodes know the same libraries (engine/code.h). Each thread that calls functions compiles them for itself. So variables that functions of a
  * library share have a value for each thread. */
 #ifndef ANNEAL_NET_CLIENTS_LIBRARIES_H
 #define ANNEAL_NET_CLIENTS_LIBRARIES_H

@@ -2,7 +2,7 @@
 
 #include "net/clients/accounts.h"
 #include "net/clients/session.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/routing.h"
 
 static struct users *users_of(const struct host *h) { return &h->accounts->users; }

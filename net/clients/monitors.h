@@ -1,6 +1,6 @@
 /* MONITOR: clients that see each command that other clients run.
  *
- * While there is such a client, the threads tell of each command (commands/engine/timed.h). They notice a new one when they next look at the
+ * While there is such a client, the threads tell of each command (engine/timed.h). They notice a new one when they next look at the
  * clock, so a pipeline that runs at that moment may go on unseen for up to 16 commands. Messages go through outboxes (outbox.h): a client
  * that reads too slowly is disconnected, and delays nobody.
  *

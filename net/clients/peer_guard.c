@@ -4,7 +4,7 @@
 #include "net/clients/accounts.h"
 #include "net/clients/host.h"
 #include "net/node/mesh.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define MAKE_KEY "openssl rand -hex 32 > cluster.key, the same file on all nodes, and start them with --cluster-key-file cluster.key"
 

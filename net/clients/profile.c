@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "net/clients/host.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/routing.h"
 
 #define SUMS_MAX 64U

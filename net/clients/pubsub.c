@@ -18,7 +18,7 @@
 #include "net/clients/pubsub_leaves.h"
 #include "net/clients/session.h"
 #include "core/glob.h"
-#include "net/reply.h"
+#include "net/reply/reply.h"
 #include "net/routing/routing.h"
 
 struct topic {

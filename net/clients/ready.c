@@ -3,7 +3,7 @@
 #include <stdio.h>
 
 #include "gossip/replication/behind.h"
-#include "net/leaf/status.h"
+#include "net/clients/leaf_status.h"
 #include "net/routing/routing.h"
 #include "persist/disk/keeper.h"
 

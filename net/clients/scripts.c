@@ -7,7 +7,7 @@
 #include "net/clients/counts.h"
 #include "net/clients/host.h"
 #include "net/clients/libraries.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/script/sha1.h"
 
 #define FREE_BYTES (1u << 20) /* texts beyond these count in maxmemory-clients, */

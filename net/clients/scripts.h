@@ -2,7 +2,7 @@
  *
  * Each thread that serves clients has interpreters of its own, and compiles a script when it first runs it. The texts are shared: a script that
  * one client sends with EVAL can be called by others with EVALSHA. Texts that came with SCRIPT LOAD, and libraries, are known to all nodes
- * (commands/engine/code.h).
+ * (engine/code.h).
  *
  * A node keeps the SCRIPTS_MAX most recently used texts that came with EVAL, since some clients send a new one each time.
  *

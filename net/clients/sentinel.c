@@ -10,7 +10,7 @@
 #include "net/clients/host.h"
 #include "net/clients/pubsub.h"
 #include "net/clients/ready.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define MAPPED UINT64_C(0xffff) /* the bits in front of an IPv4 address in IPv6 */
 #define VIEW_MS 3000            /* lifetime of a report */

@@ -7,8 +7,8 @@
 #include "gossip/services/written.h"
 #include "net/clients/lookahead.h"
 #include "net/clients/tracking.h"
-#include "net/options.h"
-#include "net/reply.h"
+#include "net/options/options.h"
+#include "net/reply/reply.h"
 #include "net/routing/routing.h"
 
 static const char PROTECTED[] =

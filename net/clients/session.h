@@ -15,7 +15,7 @@ enum reply_mode { REPLY_ON, REPLY_OFF, REPLY_SKIP_NEXT, REPLY_SKIPPING };
 struct command;
 
 struct import_hints {
-    int64_t latest_ms;                /* the command runs at this time, if that has passed (net/import/lag.h); 0: now */
+    int64_t latest_ms;                /* the command runs at this time, if that has passed (net/tools/import/lag.h); 0: now */
     const struct rdb_value *restores; /* the value as the import has read it, for RESTORE in place of a dump; or NULL */
     bool has_mixed_keys;              /* set by routing: the command was refused, since it has both decided and merged keys */
 };
@@ -61,7 +61,7 @@ struct session {
     uint64_t request_tag;
     uint64_t reply_number; /* commands with the same number make up one reply, which ends at the first error; 0: each has its own */
     struct counts *counts; /* of the worker's thread */
-    struct command_report *report; /* replaces `counts` and the logs for a client of another node (commands/engine/report.h); else NULL */
+    struct command_report *report; /* replaces `counts` and the logs for a client of another node (engine/report.h); else NULL */
     struct {
         bool times_all;   /* SLOWLOG wants to know how long each command took */
         bool is_seen;     /* clients that run MONITOR are told of each command */
@@ -96,10 +96,10 @@ struct session {
         bool awaits_commit; /* see session_awaits_commit */
     } unsettled;
     struct session_routing *routing; /* belongs to net/routing; NULL while the client needs none */
-    struct import_hints *imports; /* belongs to an import (net/import/writer.h), which also writes while the node loads; else NULL */
+    struct import_hints *imports; /* belongs to an import (net/tools/import/writer.h), which also writes while the node loads; else NULL */
     const struct protocol *next_protocol; /* a command has switched the connection to it, from the next byte on; else NULL */
     struct leaf_session *for_leaf; /* it runs commands for a leaf (net/leaf/member/leaf_session.h); else NULL */
-    struct dependencies *dependencies; /* the writes that its leaf has seen (commands/engine/dependencies.h); else NULL */
+    struct dependencies *dependencies; /* the writes that its leaf has seen (engine/dependencies.h); else NULL */
     struct transaction *transaction; /* after MULTI or WATCH; else NULL */
     struct tracking *tracking; /* after CLIENT TRACKING; else NULL */
     uint64_t noloop; /* for a client of another node: tracking_noloop there */

@@ -7,8 +7,8 @@
 #include "lattice/access/loans.h"
 #include "lattice/values/hash.h"
 #include "net/clients/session.h"
-#include "net/options.h"
-#include "net/reply.h"
+#include "net/options/options.h"
+#include "net/reply/reply.h"
 #include "net/routing/routing.h"
 
 /* Counted by reference, since a shard's table may name it after the session has ended. */

@@ -5,7 +5,7 @@
 #include "core/text.h"
 #include "net/clients/accounts.h"
 #include "net/clients/host.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define ERRORS_SHOWN 10
 

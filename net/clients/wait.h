@@ -22,7 +22,7 @@
 
 #include "core/bytes.h"
 
-/* The result of a step of the gate (commands/engine/gate.h). */
+/* The result of a step of the gate (engine/gate.h). */
 enum verdict {
     GATE_RUN,
     GATE_WAIT,   /* the client is parked, and its command passes the gate again later */
@@ -55,7 +55,7 @@ struct wait {
     bool begun;                       /* the handler has waited; reason and deadline_us then stay the handler's */
     bool is_early;                    /* the command waits in front of the gate, which has not counted it yet */
     bool is_routed;                   /* routing has counted the command's slots */
-    bool is_audited;                  /* the log file has the command (commands/engine/audit.h) */
+    bool is_audited;                  /* the log file has the command (engine/audit.h) */
     bool hurries;                     /* with must_end: the client is gone */
     uint8_t database;                 /* with must_end: the stored database at the start, despite any SWAPDB */
     const struct wait_reason *reason; /* NULL: the present command has not waited */

@@ -6,7 +6,7 @@
 #include "net/clients/scripts.h"
 #include "net/clients/session.h"
 #include "net/leaf/member/leaves.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/node/reclaim.h"
 #include "net/clients/tracking.h"
 #include "net/clients/waiters.h"

@@ -1,7 +1,7 @@
 #include "net/clients/write_guards.h"
 
 #include "net/clients/host.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 enum trouble { SAVE_FAILED = 1, FEW_PEERS = 2, IMPOSED = 4 };
 

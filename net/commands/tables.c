@@ -1,5 +1,5 @@
 /* All tables of commands, in the order in which COMMAND lists them. Add the tables of a new file here. */
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 // clang-format off
 #define TABLES(X) \

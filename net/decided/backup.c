@@ -6,7 +6,7 @@
 #include "core/minmax.h"
 #include "net/decided/destination.h"
 #include "net/decided/raft/voter.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "persist/decided/batch.h"
 
 #define LOOK_MS 100

@@ -5,8 +5,8 @@
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
 #include "net/decided/rule_change/participant.h"
-#include "net/options.h"
-#include "net/reply.h"
+#include "net/options/options.h"
+#include "net/reply/reply.h"
 
 #define TIMEOUT_TRIPS 20 /* an election begins within 8 round trips, and this node is served some 6 later */
 #define TIMEOUT_SYNCS 10 /* up to 2 each: the last entries, the two votes, the first entries, and the greeting */

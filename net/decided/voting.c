@@ -2,7 +2,7 @@
 
 #include "lattice/values/hash.h"
 #include "net/decided/destination.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/locating/slot_map.h"
 
 #define PIECES_A_PART (RAFT_BACKUP_PART_BYTES / VOTER_PIECE_BYTES)

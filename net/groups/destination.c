@@ -9,7 +9,7 @@
 #include "net/clients/events.h"
 #include "net/clients/sentinel.h"
 #include "net/clients/tracking.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_streams.h"
 #include "net/groups/event_stream.h"
 #include "net/groups/group.h"

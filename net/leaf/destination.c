@@ -2,9 +2,9 @@
  *
  * A transaction may also have commands for the leaf itself, such as CLIENT SETNAME. It is then sent alone, and these run when its reply
  * has come. */
-#include "net/commands/engine/on_leaf.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/timed.h"
+#include "net/engine/on_leaf.h"
+#include "net/engine/permit.h"
+#include "net/engine/timed.h"
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/messages.h"
 #include "net/leaf/requests.h"

@@ -9,7 +9,7 @@
 #include "core/minmax.h"
 #include "core/text.h"
 #include "net/leaf/socket_openssl.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define READ_BYTES (64U << 10)
 #define SOCKETS 2U

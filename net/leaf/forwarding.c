@@ -4,7 +4,7 @@
 
 #include "core/locks.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/renames.h"
+#include "net/engine/renames.h"
 #include "net/leaf/blocking.h"
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/wire/commands.h"

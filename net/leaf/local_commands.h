@@ -9,7 +9,7 @@
 #define ANNEAL_NET_LEAF_LOCAL_COMMANDS_H
 
 #include "net/clients/transaction.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* LOCAL_LEASES: forward the read, for a lease. Later reads of its key need not go with it. */
 enum local_outcome { LOCAL_ANSWERED, LOCAL_WAITS, LOCAL_FORWARD, LOCAL_LEASES };

@@ -10,12 +10,12 @@
 #include "net/clients/sentinel.h"
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/gate.h"
-#include "net/commands/engine/on_leaf.h"
-#include "net/commands/engine/permit.h"
+#include "net/engine/gate.h"
+#include "net/engine/on_leaf.h"
+#include "net/engine/permit.h"
 #include "net/leaf/requests.h"
 #include "net/leaf/wire/messages.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define X(...) METRIC_ROW(struct messages_counts, __VA_ARGS__)
 const struct metric_table messages_metrics = METRIC_TABLE("", MESSAGES_COUNTS(X));

@@ -4,7 +4,7 @@
 
 #include "core/locks.h"
 #include "core/log.h"
-#include "net/commands/engine/dependencies.h"
+#include "net/engine/dependencies.h"
 #include "net/leaf/copies/copies.h"
 #include "net/routing/invalidation/copy_index.h"
 

@@ -1,4 +1,4 @@
-/* The leaf's end of LEAF_ORDER. It keeps the dependencies (net/commands/engine/dependencies.h) that members send, and hands them to each
+/* The leaf's end of LEAF_ORDER. It keeps the dependencies (net/engine/dependencies.h) that members send, and hands them to each
  * new member before the leaf goes online. */
 #ifndef ANNEAL_NET_LEAF_ORDER_H
 #define ANNEAL_NET_LEAF_ORDER_H

@@ -3,9 +3,9 @@
 #include "net/leaf/requests.h"
 
 #include "net/clients/tracking.h"
-#include "net/commands/engine/audit.h"
-#include "net/commands/engine/on_leaf.h"
-#include "net/commands/engine/timed.h"
+#include "net/engine/audit.h"
+#include "net/engine/on_leaf.h"
+#include "net/engine/timed.h"
 #include "net/leaf/blocking.h"
 #include "net/leaf/wire/commands.h"
 #include "net/routing/forwarding/forward_call.h"

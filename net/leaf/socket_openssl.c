@@ -7,9 +7,9 @@
 #include "core/minmax.h"
 #include "core/os_posix.h"
 #include "net/dial/dialler_posix.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/peers/address.h"
-#include "net/tls/client_openssl.h"
+#include "net/frontend/tls/client_openssl.h"
 
 struct leaf_socket {
     enum { CONNECTS, SHAKES_HANDS, IS_OPEN, HAS_FAILED } stage;

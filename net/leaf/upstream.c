@@ -6,8 +6,8 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "net/leaf/upstream_private.h"
-#include "net/options.h"
-#include "net/reply.h"
+#include "net/options/options.h"
+#include "net/reply/reply.h"
 #include "net/users/users.h"
 
 #define TICK_US (100 * MS)

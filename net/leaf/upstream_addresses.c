@@ -1,6 +1,6 @@
 /* The addresses of the option `upstream`, which may change while the leaf runs. */
 #include "net/leaf/upstream_private.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 bool upstream_is_wanted(const struct config *config) { return config_has_text(config, OPTION_UPSTREAM); }
 

@@ -3,10 +3,10 @@
 
 #include "core/minmax.h"
 #include "core/text.h"
-#include "net/commands/engine/permit.h"
+#include "net/engine/permit.h"
 #include "net/leaf/upstream_private.h"
 #include "net/leaf/wire/compression.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/users/user.h"
 
 #define REPLY_BYTES_MAX 4096U

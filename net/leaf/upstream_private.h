@@ -3,7 +3,7 @@
 #define ANNEAL_NET_LEAF_UPSTREAM_PRIVATE_H
 
 #include "net/leaf/driver.h"
-#include "net/leaf/status.h"
+#include "net/clients/leaf_status.h"
 #include "net/leaf/wire/channel.h"
 
 #define UPSTREAM_WHY_BYTES 256

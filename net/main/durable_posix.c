@@ -7,7 +7,7 @@
 #include "core/thread_posix.h"
 #include "net/main/archiver_posix.h"
 #include "net/node/room_loading.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/node/dropped_data.h"
 #include "net/main/site_posix.h"
 #include "net/node/tier/tier.h"

@@ -7,7 +7,7 @@
 #include "net/leaf/wire/link.h"
 #include "net/node/defrag.h"
 #include "net/peers/address.h"
-#include "net/tls/client_openssl.h"
+#include "net/frontend/tls/client_openssl.h"
 
 #define SHARDS_A_THREAD 16U
 

@@ -2,7 +2,7 @@
 
 #include "core/thread_posix.h"
 #include "net/leaf/member/leaves.h"
-#include "net/server/clients.h"
+#include "net/frontend/server/clients.h"
 
 #define HAND_OVER_US (2 * SECOND_US)
 #define LOOK_US 5000

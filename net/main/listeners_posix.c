@@ -7,13 +7,13 @@
 #include <unistd.h>
 
 #include "core/os_posix.h"
-#include "net/http/web.h"
-#include "net/memcached/client.h"
-#include "net/resp/client.h"
-#include "net/rest/client.h"
-#include "net/server/greeter.h"
-#include "net/server/sockets_posix.h"
-#include "net/tls/tls.h"
+#include "net/frontend/http/web.h"
+#include "net/frontend/memcached/client.h"
+#include "net/frontend/resp/client.h"
+#include "net/frontend/rest/client.h"
+#include "net/frontend/server/greeter.h"
+#include "net/frontend/server/sockets_posix.h"
+#include "net/frontend/tls/tls.h"
 
 #define FILES_OF_OURS 64 /* file descriptors for logs, checkpoints and objects in a directory */
 

@@ -21,8 +21,8 @@
 #include "core/log.h"
 #include "core/text.h"
 #include "core/thread_posix.h"
-#include "net/http/json.h"
-#include "net/options.h"
+#include "net/frontend/http/json.h"
+#include "net/options/options.h"
 
 #define QUEUE_BYTES (1U << 20)
 #define FLUSH_MS 2000

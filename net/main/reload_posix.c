@@ -10,10 +10,10 @@
 #include "core/thread_posix.h"
 #include "net/clients/accounts.h"
 #include "net/clients/user_files.h"
-#include "net/doctor/health.h"
+#include "net/tools/doctor/health.h"
 #include "net/main/logfile_posix.h"
 #include "net/node/mesh.h"
-#include "net/tls/tls.h"
+#include "net/frontend/tls/tls.h"
 
 struct reloader {
     struct app *app;

@@ -3,7 +3,7 @@
 #include "core/log.h"
 #include "core/os_posix.h"
 #include "core/thread_posix.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "persist/archive/sites.h"
 
 #define SITE_FILE "store-site"

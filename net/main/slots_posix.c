@@ -1,7 +1,7 @@
 #include "net/main/start_posix.h"
 
 #include "core/thread_posix.h"
-#include "net/server/clients.h"
+#include "net/frontend/server/clients.h"
 #include "net/groups/group.h"
 #include "net/groups/migration/migrator.h"
 #include "net/groups/serving.h"

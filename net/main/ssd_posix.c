@@ -10,8 +10,8 @@
 #include "core/log.h"
 #include "core/thread_posix.h"
 #include "net/node/tier/tier.h"
-#include "net/options.h"
-#include "net/server/clients.h"
+#include "net/options/options.h"
+#include "net/frontend/server/clients.h"
 #include "persist/disk/disk_posix.h"
 
 #define SIZE_LEAST (INT64_C(1) << 20)

@@ -12,7 +12,7 @@
 #include "gossip/members/joins.h"
 #include "net/clients/accounts.h"
 #include "net/node/defrag.h"
-#include "net/tls/tls.h"
+#include "net/frontend/tls/tls.h"
 
 /* Redis works in dir, so the relative paths of its configuration begin there. */
 static void find_files_in_dir(struct config *config) {

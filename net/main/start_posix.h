@@ -6,10 +6,10 @@
 #include "gossip/services/before_stop.h"
 #include "net/main/durable_posix.h"
 #include "net/main/jobs_posix.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/peers/address.h"
 #include "net/peers/replicator_nng.h"
-#include "net/server/clients.h"
+#include "net/frontend/server/clients.h"
 
 struct app {
     struct config *config;

@@ -4,7 +4,7 @@
 #include "core/thread_posix.h"
 #include "net/clients/ready.h"
 #include "net/decided/destination.h"
-#include "net/doctor/health.h"
+#include "net/tools/doctor/health.h"
 
 #define LOOK_US 1000000
 #define TEXT_BYTES_MAX 1000U

@@ -9,7 +9,7 @@
 #include "core/locks.h"
 #include "core/minmax.h"
 #include "net/node/node.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define STEP_BYTES (64U << 10) /* a thread reports its allocations in steps of this size */
 #define LOCKED_PIECES 256      /* allocations examined per hold of a shard's lock */

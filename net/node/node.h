@@ -130,8 +130,8 @@ struct node {
     struct missed_entries missed_entries;
     LINE_GAP(before_polls);
 #define NODE_POLLS 512u
-    _Atomic uint64_t polls[NODE_POLLS]; /* of stream consumers (commands/types/group_seen.c) */
-    struct recent new_keys, shown_keys; /* peers have created them; reads have found them on peers (commands/engine/ask.c) */
+    _Atomic uint64_t polls[NODE_POLLS]; /* of stream consumers (commands/types/stream_group_seen.c) */
+    struct recent new_keys, shown_keys; /* peers have created them; reads have found them on peers (engine/ask.c) */
 };
 
 struct node *node_new(const struct node_config *config);

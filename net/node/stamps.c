@@ -208,7 +208,7 @@ bool book_join(struct book *b, const struct fact *fact) {
     if (!is_greater(stamp, find(b, fact->name).stamp)) return false;
     write_fact(b, fact->name, stamp, fact->text);
     b->is_unsettled |= is_floor(fact->name);
-    /* Nodes forget the scripts that came with EVAL when this counter changes (commands/engine/code.h). */
+    /* Nodes forget the scripts that came with EVAL when this counter changes (engine/code.h). */
     if (letter_of(fact->name) == 'S') shard_increase_field(b->shard, b->stamps, bytes_str("f"), fixed_from_i64(1), b->now_ms);
     return true;
 }

@@ -4,12 +4,12 @@
  *     describe conf        the commented options of /etc/anneal/anneal.conf
  *     describe roff        the options of anneal.conf(5)
  *
- * It takes only the macros of net/options.h and links nothing, so it builds in a moment. */
+ * It takes only the macros of net/options/options.h and links nothing, so it builds in a moment. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
 
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define COLUMNS 100
 
@@ -128,7 +128,7 @@ static void roff_option(const struct config_option *option) {
 
 static const char markdown_head[] =
     "# Options\n\n"
-    "`make options` writes this page from the table in `net/options.h`. `anneal-server --help` prints the same options.\n"
+    "`make options` writes this page from the table in `net/options/options.h`. `anneal-server --help` prints the same options.\n"
     "The common options come first, then all options by topic.\n"
     "[Configuration](configuration.md) says how to set them. `CONFIG SET` can change those that are *live*.\n";
 

@@ -1,5 +1,5 @@
 /* The functions of routing.h that concern a whole node or thread. */
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/locating/cross_slot.h"
 #include "net/routing/cross_group/detached.h"

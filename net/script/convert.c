@@ -19,7 +19,7 @@
 #include <stdlib.h>
 
 #include "lattice/values/score.h"
-#include "net/reply.h"
+#include "net/reply/reply.h"
 #include "net/script/state.h"
 
 /* ----------------------------------------------------------- reply to value */

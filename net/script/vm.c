@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "core/minmax.h"
-#include "net/reply.h"
+#include "net/reply/reply.h"
 #include "net/script/state.h"
 #include "net/script/strings.h"
 

@@ -38,7 +38,7 @@ static inline bool patterns_allow(const struct patterns *p, struct bytes name, u
 bool patterns_have(const struct patterns *p, struct bytes text, unsigned need);
 
 /* The commands, as rules see them. Each command and subcommand has a number, and a family comes before its subcommands.
- * net/commands/engine/catalog.c defines these functions from the tables of commands. Any thread. */
+ * net/engine/catalog.c defines these functions from the tables of commands. Any thread. */
 
 #define CATALOG_MAX 512U
 

@@ -5,7 +5,7 @@
 
 enum { TYPE_STRING = 0, OP_LIBRARY = 0xf5, OP_AUX = 0xfa, OP_EXPIRY_MS = 0xfc, OP_DATABASE = 0xfe, OP_END = 0xff };
 
-/* The hash that has the libraries, and the first letter of their fields (net/commands/engine/code.h). */
+/* The hash that has the libraries, and the first letter of their fields (net/engine/code.h). */
 #define CODE_KEY                                                                                                                           \
     DATABASE_HEAD "\xff"                                                                                                                   \
                   "scripts"

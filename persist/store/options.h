@@ -1,5 +1,5 @@
 /* The options of the object store, used by the server and by anneal-inspect. STORE_OPTIONS(X) has the same columns as
- * the table in net/options.h and is inserted into it. In store_options_read, `first` is the index of "object-store"
+ * the table in net/options/options.h and is inserted into it. In store_options_read, `first` is the index of "object-store"
  * in the caller's table. */
 #ifndef ANNEAL_PERSIST_STORE_OPTIONS_H
 #define ANNEAL_PERSIST_STORE_OPTIONS_H

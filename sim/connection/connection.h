@@ -3,7 +3,7 @@
 #ifndef ANNEAL_SIM_CONNECTION_H
 #define ANNEAL_SIM_CONNECTION_H
 
-#include "net/resp/client.h"
+#include "net/frontend/resp/client.h"
 
 struct connection {
     struct session *session;

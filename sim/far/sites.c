@@ -3,7 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
-#include "net/options.h"
+#include "net/options/options.h"
 #include "sim/far/scenario.h"
 
 #define TICK_US 100000

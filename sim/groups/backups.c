@@ -1,6 +1,6 @@
 /* The promises of a backup, and of UNREVOKE. An operator takes a backup, loses all keys and revocations by mistake, and restores it.
  * finals.c lets slots move during each step, and reads all families afterwards. */
-#include "net/backup/take.h"
+#include "net/tools/backup/take.h"
 #include "sim/groups/trial.h"
 
 #define PATIENCE_US (120 * SECOND_US)

@@ -2,7 +2,7 @@
  * that a message tells of. */
 #include <stdio.h>
 
-#include "net/reply.h"
+#include "net/reply/reply.h"
 #include "sim/groups/trial.h"
 
 #define KEYS 6U

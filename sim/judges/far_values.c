@@ -7,7 +7,7 @@
 #include "lattice/eviction/lacked.h"
 #include "lattice/merging/merging.h"
 #include "lattice/replication/lean.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/node/tier/tier.h"
 #include "sim/connection/connection.h"
 #include "sim/connection/padding.h"

@@ -3,9 +3,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/resp/client.h"
+#include "net/frontend/resp/client.h"
 #include "net/routing/cross_group/redo.h"
-#include "net/server/request.h"
+#include "net/frontend/server/request.h"
 #include "sim/judges/run.h"
 
 #define TEXT_MAX 32

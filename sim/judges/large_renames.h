@@ -1,7 +1,7 @@
 /* A publisher on each node builds a large collection under one name, and renames it over the one that clients on all nodes read.
  *
  * The promise: a reader gets one whole edition, or after faults none. It never gets a part of one, or a mix of two. These are the only
- * clients whose commands work in slices (net/commands/engine/slices.h), with all faults between two slices. */
+ * clients whose commands work in slices (net/engine/slices.h), with all faults between two slices. */
 #ifndef ANNEAL_SIM_JUDGES_LARGE_RENAMES_H
 #define ANNEAL_SIM_JUDGES_LARGE_RENAMES_H
 

@@ -5,7 +5,7 @@
 #include "lattice/access/defrag.h"
 #include "sim/recount/shard.h"
 #include "net/clients/session.h"
-#include "net/resp/client.h"
+#include "net/frontend/resp/client.h"
 #include "sim/judges/apps.h"
 #include "sim/judges/journal.h"
 #include "sim/judges/model.h"

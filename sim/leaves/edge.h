@@ -2,7 +2,7 @@
  *
  *   sockets.c    the byte streams between leaves and members
  *   processes.c  runs the shipped threads of a leaf
- *   members.c    accepts leaves on a member, as net/server does
+ *   members.c    accepts leaves on a member, as net/frontend/server does
  *   faults.c     faults of leaves and their links
  *   requests.c   chooses the commands of clients
  *   clients.c    sends them in pipelines, on leaves and members

@@ -5,7 +5,7 @@
 #include <stdlib.h>
 
 #include "net/leaf/driver.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "sim/leaves/edge.h"
 
 #define TICK_US 100000

@@ -4,7 +4,7 @@
 #include <stdlib.h>
 
 #include "net/routing/routing.h"
-#include "net/server/protocol.h"
+#include "net/frontend/server/protocol.h"
 #include "sim/leaves/edge.h"
 
 #define CHANNEL "news"

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "net/decided/voting.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "sim/connection/connection.h"
 #include "sim/devices/disk.h"
 #include "sim/maelstrom/maelstrom_state.h"

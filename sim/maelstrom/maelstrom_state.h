@@ -4,7 +4,7 @@
 
 #include <jansson.h>
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/node/node.h"
 #include "persist/disk/disk.h"
 #include "sim/maelstrom/maelstrom.h"

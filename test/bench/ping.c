@@ -6,9 +6,9 @@
 #include <unistd.h>
 
 #include "core/mem.h"
-#include "net/server/server.h"
-#include "net/server/sockets_posix.h"
-#include "net/resp/parser.h"
+#include "net/frontend/server/server.h"
+#include "net/frontend/server/sockets_posix.h"
+#include "net/frontend/resp/parser.h"
 
 static const struct request_limits limits = {.bulk_bytes_max = REQUEST_BULK_BYTES_MAX,
                                           .args_max = REQUEST_ARGS_MAX,

@@ -5,7 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "test/contention/lines.h"
 #include "test/contention/stage.h"
 

@@ -9,11 +9,11 @@
 #include <unistd.h>
 
 #include "core/clock_posix.h"
-#include "net/memcached/client.h"
-#include "net/options.h"
-#include "net/resp/client.h"
-#include "net/server/clients.h"
-#include "net/server/sockets_posix.h"
+#include "net/frontend/memcached/client.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
+#include "net/frontend/server/clients.h"
+#include "net/frontend/server/sockets_posix.h"
 #include "persist/disk/keeper.h"
 
 static void must(bool holds, const char *what) {

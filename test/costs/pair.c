@@ -4,9 +4,9 @@
 
 #include "lattice/replication/state.h"
 #include "net/clients/worker.h"
-#include "net/memcached/client.h"
-#include "net/options.h"
-#include "net/resp/client.h"
+#include "net/frontend/memcached/client.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
 #include "test/costs/steps.h"
 
 #define LARGE 100 /* so that 500 elements go in slices */

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_TEST_COSTS_SCRIPT_H
 #define ANNEAL_TEST_COSTS_SCRIPT_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "test/costs/pair.h"
 
 struct sizes {

@@ -48,7 +48,7 @@ def read_line(faults, line):
 def read_sources():
     """The text of each source, by its path."""
     paths = [path for folder in FOLDERS for path in (ROOT / folder).rglob("*.[ch]")]
-    paths += [ROOT / "net/http" / name for name in ("page.html", "page.css", "page.js")]  # the build puts them into the server
+    paths += [ROOT / "net/frontend/http" / name for name in ("page.html", "page.css", "page.js")]  # the build puts them into the server
     paths += [*ROOT.glob("test/**/*.mk"), *ROOT.glob("net/**/*.mk")]
     return {str(path.relative_to(ROOT)): path.read_text() for path in paths + [ROOT / "Makefile"]}
 

@@ -6,7 +6,7 @@
  *
  * input := shape step*
  * step  := what and who, argument [length] [bytes] */
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "test/fuzz/host.h"
 #include "test/fuzz/net.h"
 #include "test/fuzz/recount.h"

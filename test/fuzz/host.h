@@ -2,8 +2,8 @@
 #ifndef ANNEAL_TEST_FUZZ_HOST_H
 #define ANNEAL_TEST_FUZZ_HOST_H
 
-#include "net/options.h"
-#include "net/resp/client.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
 #include "test/fuzz/follower.h"
 #include "test/fuzz/fuzz.h"
 

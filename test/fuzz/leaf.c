@@ -2,11 +2,11 @@
  *
  * input := (step arguments)*, see `enum step` */
 #define _GNU_SOURCE /* memmem */
-#include "net/commands/engine/dependencies.h"
+#include "net/engine/dependencies.h"
 #include "net/leaf/driver.h"
 #include "net/leaf/member/leaves.h"
 #include "net/leaf/wire/channel.h"
-#include "net/server/protocol.h"
+#include "net/frontend/server/protocol.h"
 #include "test/fuzz/host.h"
 
 #define SECRET "4f1d9c27b6e8a350"

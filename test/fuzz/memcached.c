@@ -1,8 +1,8 @@
 /* Fuzzes memcached's text and binary protocols. The same bytes go to two nodes: to one at once, to the other in pieces and with short turns. Both must reply the same.
  *
  * input := flags, length of the pieces, bytes */
-#include "net/commands/types/memcached_binary.h"
-#include "net/memcached/client.h"
+#include "net/frontend/memcached/commands/memcached_binary.h"
+#include "net/frontend/memcached/client.h"
 #include "test/fuzz/host.h"
 
 static bool has_reply(const void *out) { return ((const struct buf *)out)->len > 0; }

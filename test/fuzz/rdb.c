@@ -1,12 +1,12 @@
 /* Checks that any bytes can be given to RESTORE, and that a value that was read is the same after it was dumped and read again.
  *
  * input := what is in front of the version of a dump */
-#include "net/commands/rdb/rdb.h"
+#include "persist/rdb/rdb.h"
 
 #include <math.h>
 #include <stdlib.h>
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "test/fuzz/host.h"
 
 /* Restores the bytes on a node, and appends what DUMP then replies, without the head of the reply. */

@@ -2,8 +2,8 @@
  *
  * input := length of a piece (1) | file */
 #include "lattice/values/hash.h"
-#include "net/commands/rdb/rdb_reader.h"
-#include "net/import/files/aof.h"
+#include "persist/rdb/rdb_reader.h"
+#include "net/tools/import/files/aof.h"
 #include "test/fuzz/fuzz.h"
 
 static uint64_t hash_found(const struct rdb_reader *r, enum rdb_found found, uint64_t hash) {

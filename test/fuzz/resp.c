@@ -1,7 +1,7 @@
 /* Checks that the parser of requests finds the same commands, however the bytes are cut into pieces.
  *
  * input := limits, then requests, whose first bytes also say how they are cut */
-#include "net/resp/parser.h"
+#include "net/frontend/resp/parser.h"
 
 #include "test/fuzz/fuzz.h"
 

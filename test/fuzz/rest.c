@@ -6,7 +6,7 @@
 #include <yyjson.h>
 
 #include "core/text.h"
-#include "net/rest/client.h"
+#include "net/frontend/rest/client.h"
 #include "test/fuzz/host.h"
 
 #define LOGIN "Authorization: Bearer x\r\n"

@@ -3,7 +3,7 @@
  * the same.
  *
  * input := way | length | first argument | second argument */
-#include "net/reply.h"
+#include "net/reply/reply.h"
 #include "net/script/vm.h"
 #include "test/fuzz/fuzz.h"
 

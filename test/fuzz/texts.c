@@ -2,7 +2,7 @@
  *
  * input := what, text */
 #include "gossip/members/seal.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "test/fuzz/fuzz.h"
 
 /* Options with one of the flags `left_out` must be empty in `b`. */

@@ -36,7 +36,7 @@ def read_changes():
 
 def changed_sources():
     root = pathlib.Path(ROOT)
-    paths = [path for folder in FOLDERS for path in (root / folder).rglob("*.[ch]")] + [root / "net/http" / name for name in ("page.html", "page.css", "page.js")]
+    paths = [path for folder in FOLDERS for path in (root / folder).rglob("*.[ch]")] + [root / "net/frontend/http" / name for name in ("page.html", "page.css", "page.js")]
     paths += [*root.glob("test/**/*.mk"), *root.glob("net/**/*.mk")]
     sources = {str(path.relative_to(root)): path.read_text() for path in paths}
     sources["Makefile"] = (root / "Makefile").read_text()

@@ -91,7 +91,7 @@ def test_real_clients_share_the_data(ca):
         assert subprocess.check_output(role, timeout=60) == b"sentinel\nmymaster\n"
         assert pymemcache.Client(("127.0.0.1", node.at["memcached-tls-port"]), tls_context=ca.context()).get("large") == value
         assert "\nanneal_tls_enabled 1\n" in node.https("/metrics")
-        assert node.https("/page.js") == pathlib.Path(ROOT, "net/http/page.js").read_text()
+        assert node.https("/page.js") == pathlib.Path(ROOT, "net/frontend/http/page.js").read_text()
 
 
 def test_sessions_are_resumed_unless_that_is_off(ca):
@@ -268,7 +268,7 @@ def test_prometheus_scrapes_over_tls(ca, tmp_path):
         job = {"job_name": "anneal", "scheme": "https", "scrape_interval": "1s", "basic_auth": {"username": "default", "password": "apple"},
                "tls_config": {"ca_file": ca["ca.crt"], "cert_file": ca["client.crt"], "key_file": ca["client.key"]},
                "static_configs": [{"targets": [f"127.0.0.1:{node.at['http-tls-port']}"]}]}
-        rules = [os.path.join(ROOT, "net/http/alerts.yml")]
+        rules = [os.path.join(ROOT, "net/frontend/http/alerts.yml")]
         (tmp_path / "p.yml").write_text(json.dumps({"global": {"evaluation_interval": "1s"}, "rule_files": rules, "scrape_configs": [job]}))
         ca.sign("short", days=3)
         node.client(password="apple").execute_command("CONFIG", "SET", "tls-cert-file", ca["short.crt"], "tls-key-file", ca["short.key"])

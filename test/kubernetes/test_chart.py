@@ -11,7 +11,7 @@ EVERYTHING = {
     "persistence": {"size": "100Gi", "storageClass": "fast"}, "service": {"type": "LoadBalancer", "annotations": {"a": "b"}},
     "objectStore": {"url": "s3://b/p", "region": "eu-1", "credentialsSecret": "aws", "keySecret": "key"},
     "serviceAccount": {"annotations": {"eks.amazonaws.com/role-arn": "arn:aws:iam::1:role/r"}},
-    "metrics": {"podMonitor": True, "labels": {"release": "p"}, "rules": (ROOT / "net/http/alerts.yml").read_text()},
+    "metrics": {"podMonitor": True, "labels": {"release": "p"}, "rules": (ROOT / "net/frontend/http/alerts.yml").read_text()},
     "options": {"memcached-port": 11211}, "env": [{"name": "A", "value": "b"}], "imagePullSecrets": [{"name": "pull"}],
     "volumes": [{"name": "ca", "configMap": {"name": "ca"}}], "volumeMounts": [{"name": "ca", "mountPath": "/ca"}],
     "podLabels": {"a": "b"}, "podAnnotations": {"a": "b"}, "nodeSelector": {"a": "b"}, "priorityClassName": "high",

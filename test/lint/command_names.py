@@ -1,4 +1,4 @@
-"""Prints the lines of net that tell commands apart by their names. A property belongs in the row (net/commands/engine/command.h).
+"""Prints the lines of net that tell commands apart by their names. A property belongs in the row (net/engine/command.h).
 
 The check reads text, so it finds the usual forms only: see EXAMPLES."""
 import pathlib
@@ -49,7 +49,7 @@ def main():
     found = [(path, text.count("\n", 0, at) + 1) for path, text in texts.items() for at in offences(text, commands)
              if not text.startswith(tuple(ALLOWED), at)]
     for path, line in found:
-        print(f"{path}:{line}: this goes by a command's name. Put the property into its row (net/commands/engine/command.h)")
+        print(f"{path}:{line}: this goes by a command's name. Put the property into its row (net/engine/command.h)")
     return bool(found)
 
 

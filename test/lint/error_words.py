@@ -1,4 +1,4 @@
-"""Prints the shipped lines that branch on the words of an error. Only its code may decide: see error_has_code in net/reply.h.
+"""Prints the shipped lines that branch on the words of an error. Only its code may decide: see error_has_code in net/reply/reply.h.
 
 The check reads text, so it finds the usual forms only: see EXAMPLES."""
 import pathlib
@@ -31,7 +31,7 @@ def main():
     texts = {path: path.read_text() for folder in folders for path in sorted(pathlib.Path(folder).rglob("*.[ch]"))}
     found = [(path, text.count("\n", 0, at) + 1) for path, text in texts.items() for at in offences(text)]
     for path, line in found:
-        print(f"{path}:{line}: this branches on the words of an error. Use an enum, or reply_has_code (net/reply.h)")
+        print(f"{path}:{line}: this branches on the words of an error. Use an enum, or reply_has_code (net/reply/reply.h)")
     return bool(found)
 
 

@@ -64,7 +64,7 @@ def test_commands_print_what_the_recipe_shows_and_its_nodes_have_the_metrics_of_
 
 def shipped_alerts():
     """The expression of each alert, by its name."""
-    return dict(re.findall(r"- alert: (\w+)\n +expr: (.*)", (ROOT / "net/http/alerts.yml").read_text()))
+    return dict(re.findall(r"- alert: (\w+)\n +expr: (.*)", (ROOT / "net/frontend/http/alerts.yml").read_text()))
 
 
 def test_the_manual_lists_each_alert():

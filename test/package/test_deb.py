@@ -39,7 +39,7 @@ def test_the_package_has_the_version_of_its_server(root):
 
 def test_the_package_has_the_alerts_and_the_grafana_dashboard(root):
     for name in "alerts.yml", "grafana.json":
-        assert (root / "usr/share/anneal" / name).read_text() == (bare.ROOT / "net/http" / name).read_text()
+        assert (root / "usr/share/anneal" / name).read_text() == (bare.ROOT / "net/frontend/http" / name).read_text()
 
 
 def test_the_packaged_manual_has_no_dead_link(root):

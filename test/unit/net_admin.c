@@ -1,6 +1,6 @@
 /* Commands and options of operators: what they say of memory, latency and clients, and what a full node still does. */
-#include "net/commands/engine/command.h"
-#include "net/http/history.h"
+#include "net/engine/command.h"
+#include "net/frontend/http/history.h"
 #include "test/unit/net_place.h"
 
 static struct place_to_be *p;

@@ -2,7 +2,7 @@
 #define _GNU_SOURCE
 #include "gossip/services/touched.h"
 #include "lattice/storage/state.h"
-#include "net/backup/take.h"
+#include "net/tools/backup/take.h"
 #include "net/routing/cross_group/redo.h"
 #include "test/unit/net_home.h"
 

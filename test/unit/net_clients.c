@@ -11,9 +11,9 @@
 
 #include "core/clock_posix.h"
 #include "core/mem.h"
-#include "net/options.h"
-#include "net/resp/client.h"
-#include "net/server/clients.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
+#include "net/frontend/server/clients.h"
 #include "test/unit/net_listen.h"
 
 static struct now real_now(void *self) {

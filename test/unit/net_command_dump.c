@@ -2,7 +2,7 @@
 #include <math.h>
 #include <stdio.h>
 
-#include "net/commands/rdb/rdb.h"
+#include "persist/rdb/rdb.h"
 #include "test/unit/net_says.h"
 
 #define B(len, text) "$" #len "\r\n" text "\r\n"

@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
-#include "net/commands/engine/gate.h"
+#include "net/engine/gate.h"
 #include "test/unit/net_says.h"
 
 #define CALLS_MAX 16

@@ -1,6 +1,6 @@
 /* Workers that wait for entries or items on one node, while those of another node wait as well: what they take, and when they look again. */
 #include "gossip/services/services.h"
-#include "net/server/request.h"
+#include "net/frontend/server/request.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
 

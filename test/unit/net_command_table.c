@@ -3,8 +3,8 @@
 #include <stdlib.h>
 
 #include "net/clients/types.h"
-#include "net/commands/engine/syntax.h"
-#include "net/commands/engine/traits.h"
+#include "net/engine/syntax.h"
+#include "net/engine/traits.h"
 #include "test/unit/net_says.h"
 
 /* Counts the words that a call must have: those outside [ ], and the first choice of ( | ). */

@@ -8,7 +8,7 @@
 #include <cmocka.h>
 
 #include "core/rng.h"
-#include "net/server/deadlines.h"
+#include "net/frontend/server/deadlines.h"
 
 #define OWNERS 50
 

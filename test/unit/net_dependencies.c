@@ -7,7 +7,7 @@
 #include <cmocka.h>
 
 #include "lattice/storage/state.h"
-#include "net/commands/engine/dependencies.h"
+#include "net/engine/dependencies.h"
 #include "test/unit/net_talk.h"
 
 static const struct replica_id WRITER = {1, 1};

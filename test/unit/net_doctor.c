@@ -1,7 +1,7 @@
 /* Tests how ANNEAL DOCTOR recognises locks, queues and lasting data, and hides keys. sim_doctor.c has logouts and waits. */
 #define _GNU_SOURCE
-#include "net/doctor/evidence.h"
-#include "net/doctor/facts.h"
+#include "net/tools/doctor/evidence.h"
+#include "net/tools/doctor/facts.h"
 #include "test/unit/net_home.h"
 
 #define NONE "~This node has no findings.~"

@@ -1,8 +1,8 @@
 /* The loop that serves clients, one wake at a time: exact limits and deadlines, its order of work, and failures of the system.
  * The first tests use a protocol whose lines call the functions of server.h (see `obey`). The last ones speak RESP to a node. */
 #define _GNU_SOURCE
-#include "net/memcached/client.h"
-#include "net/server/clients.h"
+#include "net/frontend/memcached/client.h"
+#include "net/frontend/server/clients.h"
 #include "test/unit/net_home.h"
 #include "test/unit/net_listen.h"
 

@@ -2,9 +2,9 @@
 #ifndef ANNEAL_TEST_NET_HOME_H
 #define ANNEAL_TEST_NET_HOME_H
 
-#include "net/http/report.h"
-#include "net/options.h"
-#include "net/resp/client.h"
+#include "net/frontend/http/report.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
 #include "test/unit/net_system.h"
 
 #define HOMES 4

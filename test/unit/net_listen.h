@@ -2,7 +2,7 @@
 #ifndef ANNEAL_TEST_NET_LISTEN_H
 #define ANNEAL_TEST_NET_LISTEN_H
 
-#include "net/server/sockets_posix.h"
+#include "net/frontend/server/sockets_posix.h"
 
 #define TCP_AT(address_, ...)                                                                                                              \
     { .kind = &tcp_kind, .address = (address_), __VA_ARGS__ }

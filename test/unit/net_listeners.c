@@ -3,8 +3,8 @@
 #define _GNU_SOURCE
 #include <ctype.h>
 
-#include "net/memcached/client.h"
-#include "net/server/clients.h"
+#include "net/frontend/memcached/client.h"
+#include "net/frontend/server/clients.h"
 #include "test/unit/net_home.h"
 #include "test/unit/net_listen.h"
 

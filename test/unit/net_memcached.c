@@ -1,6 +1,6 @@
 /* A memcached client without a socket: exact limits and times, requests that arrive in pieces, stats, and what differs from memcached. */
 #include "lattice/storage/level.h"
-#include "net/memcached/client.h"
+#include "net/frontend/memcached/client.h"
 #include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"
 

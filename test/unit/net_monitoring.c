@@ -1,9 +1,9 @@
 /* The monitoring of a node: INFO, /metrics, /state.json and /history.json after known stories, and the limits of the HTTP port. */
 #define _GNU_SOURCE
 #include "core/version.h"
-#include "net/http/json.h"
-#include "net/http/site.h"
-#include "net/http/web.h"
+#include "net/frontend/http/json.h"
+#include "net/frontend/http/site.h"
+#include "net/frontend/http/web.h"
 #include "test/unit/net_home.h"
 
 static struct home *const a = &homes[1], *const b = &homes[2], *const c = &homes[3];

@@ -5,7 +5,7 @@
 
 #include "net/main/archiver_posix.h"
 #include "net/main/durable_posix.h"
-#include "net/http/site.h"
+#include "net/frontend/http/site.h"
 #include "net/main/jobs_posix.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"

@@ -6,7 +6,7 @@
 #include <string.h>
 #include <cmocka.h>
 
-#include "net/options.h"
+#include "net/options/options.h"
 
 static void an_option_is_ours_or_foreign(void **state) {
     (void)state;

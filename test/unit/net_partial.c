@@ -1,4 +1,4 @@
-/* Commands on collections whose large elements are still in another region (net/commands/engine/partial.h). */
+/* Commands on collections whose large elements are still in another region (net/engine/partial.h). */
 #include "test/unit/net_far.h"
 
 #include "net/decided/rule_change/keys.h"

@@ -10,8 +10,8 @@
 #include <cmocka.h>
 
 #include "net/clients/accounts.h"
-#include "net/options.h"
-#include "net/resp/client.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
 
 static _Atomic int64_t mono_us; /* some tests have threads */
 static int64_t look_us;         /* every look at the clock takes so long */

@@ -1,7 +1,7 @@
 /* Pub/sub of sessions without a socket: who gets which message, and in which form. */
 #include "net/clients/pubsub.h"
 
-#include "net/server/protocol.h"
+#include "net/frontend/server/protocol.h"
 #include "test/unit/net_place.h"
 
 #define OK "+OK\r\n"

@@ -1,6 +1,6 @@
 /* The way of a request to its command: turns, keys that are located ahead, refusals, and what is noted on the way. */
 #define _GNU_SOURCE
-#include "net/server/pipeline.h"
+#include "net/frontend/server/pipeline.h"
 #include "test/unit/net_home.h"
 
 static struct home *const a = &homes[1];

@@ -9,8 +9,8 @@
 #include "core/mem.h"
 #include "core/rng.h"
 #include "core/glob.h"
-#include "net/reply.h"
-#include "net/resp/parser.h"
+#include "net/reply/reply.h"
+#include "net/frontend/resp/parser.h"
 
 static struct request_limits limits;
 

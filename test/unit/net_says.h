@@ -9,8 +9,8 @@
 
 #include <cmocka.h>
 
-#include "net/commands/engine/command.h"
-#include "net/resp/parser.h"
+#include "net/engine/command.h"
+#include "net/frontend/resp/parser.h"
 #include "test/unit/net_tell.h"
 
 static int64_t wall_ms;

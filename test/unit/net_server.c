@@ -24,7 +24,7 @@
 
 #include "core/clock_posix.h"
 #include "core/mem.h"
-#include "net/server/server.h"
+#include "net/frontend/server/server.h"
 #include "test/unit/net_listen.h"
 #include "test/unit/held_socket.h"
 

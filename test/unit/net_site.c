@@ -1,7 +1,7 @@
 /* The pages of http-port, without HTTP: who may see them, what the health checks say, and that the texts are well-formed. */
 #define _GNU_SOURCE /* memmem */
-#include "net/http/json.h"
-#include "net/http/site.h"
+#include "net/frontend/http/json.h"
+#include "net/frontend/http/site.h"
 #include "test/unit/net_place.h"
 
 static struct place_to_be *p;

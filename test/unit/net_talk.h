@@ -8,8 +8,8 @@
 
 #include <stdlib.h>
 
-#include "net/commands/engine/command.h"
-#include "net/server/protocol.h"
+#include "net/engine/command.h"
+#include "net/frontend/server/protocol.h"
 #include "test/unit/counted_memory.h"
 #include "test/unit/net_place.h"
 #include "test/unit/texts.h"

@@ -1,7 +1,7 @@
 /* CLIENT TRACKING of sessions without a socket: who is told of which change, and when no more. */
 #include "net/clients/tracking.h"
-#include "net/commands/engine/command.h"
-#include "net/server/protocol.h"
+#include "net/engine/command.h"
+#include "net/frontend/server/protocol.h"
 #include "test/unit/net_place.h"
 #include "test/unit/net_tell.h"
 

@@ -11,7 +11,7 @@
 #include <cmocka.h>
 
 #include "core/mem.h"
-#include "net/reply.h"
+#include "net/reply/reply.h"
 #include "net/script/vm.h"
 #include "test/unit/captured_log.h"
 #include "test/unit/counted_memory.h"

@@ -1,9 +1,9 @@
 /* Clients that wait for items in keys, without sockets: who is served, and when. */
 #include <stdio.h>
 
-#include "net/options.h"
-#include "net/resp/client.h"
-#include "net/server/request.h"
+#include "net/options/options.h"
+#include "net/frontend/resp/client.h"
+#include "net/frontend/server/request.h"
 #include "test/unit/net_says.h"
 
 enum { CLIENTS = 4 };

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "net/options.h"
+#include "net/options/options.h"
 #include "sim/connection/connection.h"
 #include "sim/world/world.h"
 

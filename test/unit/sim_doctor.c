@@ -4,7 +4,7 @@
 #include "test/unit/sim_cluster.h"
 
 #include "lattice/cache/writes.h"
-#include "net/doctor/doctor.h"
+#include "net/tools/doctor/doctor.h"
 
 enum { NODES = 3, ROUNDS = 16 };
 

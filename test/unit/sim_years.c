@@ -12,7 +12,7 @@
 
 #include <cmocka.h>
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "sim/judges/retired.h"
 #include "sim/world/world.h"
 

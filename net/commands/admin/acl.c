@@ -4,11 +4,11 @@
 
 #include "net/clients/session.h"
 #include "net/clients/user_files.h"
-#include "net/commands/engine/audit.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/renames.h"
-#include "net/commands/engine/secrets.h"
-#include "net/commands/engine/traits.h"
+#include "net/engine/audit.h"
+#include "net/engine/permit.h"
+#include "net/engine/renames.h"
+#include "net/engine/secrets.h"
+#include "net/engine/traits.h"
 
 #define SHOWN(text) (int)((text).len > 64 ? 64 : (text).len), (const char *)(text).data
 

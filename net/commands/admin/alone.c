@@ -2,8 +2,8 @@
  * that clients made for one are content. Commands that would change something are refused, with the reason. */
 #include "net/clients/session.h"
 #include "net/commands/admin/role.h"
-#include "net/commands/engine/command.h"
-#include "net/commands/engine/secrets.h"
+#include "net/engine/command.h"
+#include "net/engine/secrets.h"
 
 /* ------------------------------------------------------------------ replicas */
 

@@ -6,9 +6,9 @@
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
 #include "net/commands/admin/role.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/secrets.h"
-#include "net/options.h"
+#include "net/engine/permit.h"
+#include "net/engine/secrets.h"
+#include "net/options/options.h"
 
 /* A subscriber gets its PONG in the form of a message in RESP2. */
 static void pong_as_message(struct call *call) {

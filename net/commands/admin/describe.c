@@ -2,11 +2,11 @@
 #include <ctype.h>
 #include <string.h>
 
-#include "net/commands/engine/command.h"
-#include "net/commands/engine/renames.h"
-#include "net/commands/engine/syntax.h"
-#include "net/commands/engine/traits.h"
-#include "net/commands/engine/secrets.h"
+#include "net/engine/command.h"
+#include "net/engine/renames.h"
+#include "net/engine/syntax.h"
+#include "net/engine/traits.h"
+#include "net/engine/secrets.h"
 #include "core/glob.h"
 
 static bool is_in(const struct command *family, const struct command *c) {

@@ -1,11 +1,11 @@
-/* ANNEAL DOCTOR and ANNEAL KEY. net/doctor does the work. */
-#include "net/doctor/doctor.h"
+/* ANNEAL DOCTOR and ANNEAL KEY. net/tools/doctor does the work. */
+#include "net/tools/doctor/doctor.h"
 
 #include "core/text.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/permit.h"
-#include "net/doctor/health.h"
-#include "net/doctor/key_report.h"
+#include "net/engine/permit.h"
+#include "net/tools/doctor/health.h"
+#include "net/tools/doctor/key_report.h"
 #include "net/routing/forwarding/forward.h"
 #include "net/routing/routing.h"
 

@@ -1,8 +1,8 @@
 #include "net/commands/admin/dry_run.h"
 
-#include "net/commands/engine/slices.h"
-#include "net/commands/engine/steps.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/slices.h"
+#include "net/engine/steps.h"
+#include "net/engine/rdb_values.h"
 
 #define BYTES_MOST (64U << 10) /* limit on the total size of the copies */
 #define COMMANDS_MOST 1000U

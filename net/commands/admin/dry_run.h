@@ -8,7 +8,7 @@
 #ifndef ANNEAL_NET_COMMANDS_DRY_RUN_H
 #define ANNEAL_NET_COMMANDS_DRY_RUN_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* Starts as {0}. */
 struct dry_run {

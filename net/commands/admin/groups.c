@@ -2,8 +2,8 @@
 #include "core/log.h"
 #include "net/clients/session.h"
 #include "net/commands/admin/shards.h"
-#include "net/commands/engine/audit.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/audit.h"
+#include "net/engine/command.h"
 #include "net/groups/group.h"
 #include "net/groups/sizing.h"
 

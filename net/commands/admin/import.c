@@ -1,8 +1,8 @@
-/* ANNEAL IMPORT: follows another server as its replica does. net/import does the work. */
+/* ANNEAL IMPORT: follows another server as its replica does. net/tools/import does the work. */
 #include "net/clients/import_status.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
-#include "net/commands/engine/secrets.h"
+#include "net/engine/command.h"
+#include "net/engine/secrets.h"
 
 #define LOOK_US 10000
 

@@ -5,8 +5,8 @@
 
 #include "net/clients/session.h"
 #include "net/clients/slowlog.h"
-#include "net/commands/engine/command.h"
-#include "net/options.h"
+#include "net/engine/command.h"
+#include "net/options/options.h"
 
 static void cmd_monitor(struct call *call) {
     if (call_fail_if(call, call->in_transaction, "ERR MONITOR isn't allowed for DENY BLOCKING client")) return;

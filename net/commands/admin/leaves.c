@@ -1,7 +1,7 @@
 /* ANNEAL LEAF and ANNEAL LEAVES. net/leaf/member does the work. */
 #include "net/leaf/member/leaves.h"
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/leaf/member/roster.h"
 #include "net/routing/routing.h"
 

@@ -3,8 +3,8 @@
 
 #include "core/mem.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
-#include "net/options.h"
+#include "net/engine/command.h"
+#include "net/options/options.h"
 
 #define SAMPLES 5 /* fields of a collection that MEMORY USAGE looks at */
 

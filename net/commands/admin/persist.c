@@ -2,8 +2,8 @@
 #include <stdio.h>
 
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
-#include "net/options.h"
+#include "net/engine/command.h"
+#include "net/options/options.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"
 

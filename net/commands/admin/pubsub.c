@@ -3,7 +3,7 @@
 #include "net/clients/pubsub.h"
 
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "core/glob.h"
 #include "net/routing/serving/node_session.h"
 

@@ -2,7 +2,7 @@
 
 #include "net/clients/session.h"
 #include "net/commands/admin/shards.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 struct role {
     struct shown_cluster cluster;       /* the caller frees it */

@@ -3,7 +3,7 @@
 #ifndef ANNEAL_NET_COMMANDS_ADMIN_ROLE_H
 #define ANNEAL_NET_COMMANDS_ADMIN_ROLE_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/metrics.h"
 
 const char *role_mode(const struct session *s); /* standalone, cluster or sentinel */

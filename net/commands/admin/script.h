@@ -3,7 +3,7 @@
 #define ANNEAL_NET_COMMANDS_SCRIPT_H
 
 #include "net/clients/scripts.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* The interpreter of the client's thread. */
 struct interpreter *call_interpreter(const struct call *call);

@@ -3,7 +3,7 @@
 
 #include "net/clients/session.h"
 #include "net/commands/admin/shards.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 static bool is_known(const struct call *call, struct bytes wanted) {
     struct buf names = {0};

@@ -7,7 +7,7 @@
 #define ANNEAL_NET_COMMANDS_ADMIN_SHARDS_H
 
 #include "net/clients/sentinel.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/groups/claims.h"
 
 struct shown_shard {

@@ -17,9 +17,9 @@
 #include "gossip/services/touched.h"
 #include "gossip/services/trips.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/patience.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/patience.h"
+#include "net/engine/permit.h"
+#include "net/engine/slices.h"
 #include "net/decided/destination.h"
 #include "net/routing/cross_group/fan_out.h"
 #include "net/routing/forwarding/forward.h"
@@ -190,7 +190,7 @@ static void cmd_replconf(struct call *call) {
     resp_status(call->out, "OK");
 }
 
-/* Finds the keys that an export must read again, by the rounds of a backup (net/backup/take.c): those that RENAME and other writes of
+/* Finds the keys that an export must read again, by the rounds of a backup (net/tools/backup/take.c): those that RENAME and other writes of
  * several keys have touched during the last pass, on any member that is up. No shard may be locked. */
 
 /* Starts as {0}. */

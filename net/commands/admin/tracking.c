@@ -2,7 +2,7 @@
 #include "net/clients/tracking.h"
 
 #include "net/clients/session.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* The options of CLIENT TRACKING behind ON or OFF. */
 struct wish {

@@ -6,11 +6,11 @@
  *
  * Commands that cannot run while shards are locked, such as INFO, run after that. Their replies stand where they belong. */
 #include "core/hot.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/report.h"
-#include "net/commands/engine/timed.h"
-#include "net/commands/engine/touching.h"
-#include "net/doctor/signs.h"
+#include "net/engine/permit.h"
+#include "net/engine/report.h"
+#include "net/engine/timed.h"
+#include "net/engine/touching.h"
+#include "net/tools/doctor/signs.h"
 #include "net/routing/locating/locate.h"
 
 static void cmd_multi(struct call *call) {

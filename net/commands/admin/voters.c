@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/commands/engine/audit.h"
+#include "net/engine/audit.h"
 #include "net/decided/destination.h"
 #include "net/decided/raft/voter_status.h"
 #include "net/routing/forwarding/forward_call.h"

@@ -4,7 +4,7 @@
  * member up in the others. */
 #include <math.h>
 
-#include "net/commands/engine/fitting.h"
+#include "net/engine/fitting.h"
 #include "net/commands/types/members.h"
 
 enum algebra { UNION, INTER, DIFF };

@@ -4,7 +4,7 @@
  * Commands that only read use the value where it lies. A write counts as one of the whole string, as SETRANGE does: if two nodes set different bits
  * of a string at the same time, the later write wins and the other bit is lost. */
 #include "core/mem.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 static uint64_t load_word(const uint8_t *from) {
     uint64_t word;

@@ -9,7 +9,7 @@
 #define ANNEAL_NET_COMMANDS_CACHE_H
 
 #include "lattice/invalidation/note.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 #define LEASE_MS_MAX INT64_C(3600000) /* longer leases are cut to this, since they take memory until they end */
 

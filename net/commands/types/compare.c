@@ -5,8 +5,8 @@
 #include <stdio.h>
 
 #include "lattice/values/hash.h"
-#include "net/commands/engine/final.h"
-#include "net/doctor/signs.h"
+#include "net/engine/final.h"
+#include "net/tools/doctor/signs.h"
 
 #define DIGEST_DIGITS 16U
 

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_COMPARE_H
 #define ANNEAL_NET_COMMANDS_COMPARE_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 enum comparison { COMPARE_NONE, COMPARE_EQUAL, COMPARE_UNEQUAL, COMPARE_DIGEST_EQUAL, COMPARE_DIGEST_UNEQUAL };
 

@@ -1,7 +1,7 @@
 #include "net/commands/types/copy.h"
 
 #include "lattice/transfer/intents.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/slices.h"
 #include "net/commands/types/stream.h"
 #include "net/routing/transfer/key_transfer.h"
 

@@ -5,7 +5,7 @@
 #ifndef ANNEAL_NET_COMMANDS_COPY_H
 #define ANNEAL_NET_COMMANDS_COPY_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* Replaces `to`, and with `moves` deletes `from`. False: an error is replied, or the call is parked. */
 bool copy_key(struct call *call, struct place *from, struct place *to, bool moves) MUST_CHECK;

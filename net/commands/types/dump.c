@@ -1,8 +1,8 @@
 /* DUMP and RESTORE: values as bytes, to move them to another server and back (rdb.h). */
 #include "net/clients/session.h"
-#include "net/commands/engine/final.h"
-#include "net/commands/engine/fitting.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/final.h"
+#include "net/engine/fitting.h"
+#include "net/engine/rdb_values.h"
 
 #define SIZE_SAMPLES 16U
 

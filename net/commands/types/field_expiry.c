@@ -1,6 +1,6 @@
 /* Commands for field TTLs: the HEXPIRE family of Redis 7.4, and HGETEX, HSETEX and HGETDEL of Redis 8. */
-#include "net/commands/engine/final.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/final.h"
+#include "net/engine/rdb_values.h"
 #include "net/commands/types/string_expiry.h"
 
 enum field_reply { NO_FIELD = -2, NO_EXPIRY = -1, NOT_MET = 0, CHANGED = 1, DELETED = 2 };

@@ -2,9 +2,9 @@
 
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/code.h"
-#include "net/commands/engine/monotonic.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/code.h"
+#include "net/engine/monotonic.h"
+#include "net/engine/slices.h"
 #include "net/routing/destination.h"
 
 #define FROZEN_LOOK_US 1000

@@ -3,7 +3,7 @@
 #ifndef ANNEAL_NET_COMMANDS_FLUSH_H
 #define ANNEAL_NET_COMMANDS_FLUSH_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 void cmd_flushall(struct call *call);
 void cmd_flushdb(struct call *call);

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/commands/engine/fitting.h"
+#include "net/engine/fitting.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/zset.h"
 

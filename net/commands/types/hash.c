@@ -1,5 +1,5 @@
 /* Hashes. Concurrent writes to a field are merged like writes to a string key, and HINCRBYs add up like INCRs. */
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 static struct field *field_of(const struct place *place, struct bytes name) {
     return place->key ? key_field(place->shard, place->key, KEY_HASH, name) : NULL;

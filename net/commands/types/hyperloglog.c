@@ -6,7 +6,7 @@
 #include <math.h>
 
 #include "lattice/values/hash.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 #define INDEX_BITS 14u
 #define RANK_TOP (64 - INDEX_BITS + 1) /* the highest rank that a member can have */

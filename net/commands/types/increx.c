@@ -7,7 +7,7 @@
 
 #include "lattice/values/fixed.h"
 #include "net/clients/events.h"
-#include "net/commands/engine/final.h"
+#include "net/engine/final.h"
 #include "net/commands/types/string_expiry.h"
 
 #define NO_BOUND ((__int128)(~(unsigned __int128)0 >> 1))

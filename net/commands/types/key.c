@@ -1,10 +1,10 @@
 /* Commands on keys of any type. */
-#include "net/commands/engine/audit.h"
-#include "net/commands/engine/code.h"
-#include "net/commands/engine/final.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/audit.h"
+#include "net/engine/code.h"
+#include "net/engine/final.h"
+#include "net/engine/slices.h"
 #include "net/commands/types/flush.h"
-#include "net/doctor/signs.h"
+#include "net/tools/doctor/signs.h"
 #include "net/node/stamps.h"
 
 static void cmd_del(struct call *call) {

@@ -3,10 +3,10 @@
  * Merging. Items that are pushed concurrently are all there afterwards, those of each node together. A pop removes the items that its node
  * knew. So if two nodes pop at the same moment, both may get the same item. LSET replaces an item at its place: if it is popped at the same
  * time, the new item stays. */
-#include "net/commands/engine/command.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/command.h"
+#include "net/engine/slices.h"
 #include "net/commands/types/take.h"
-#include "net/doctor/signs.h"
+#include "net/tools/doctor/signs.h"
 
 /* Finds the list argv[arg]. Returns false after the error WRONGTYPE. */
 static bool list_at(struct call *call, size_t arg, struct place *place) {

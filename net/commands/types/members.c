@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "lattice/values/score.h"
-#include "net/commands/engine/fitting.h"
+#include "net/engine/fitting.h"
 
 void members_fini(struct members *m) {
     mem_free(m->at);

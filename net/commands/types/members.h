@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_MEMBERS_H
 #define ANNEAL_NET_COMMANDS_MEMBERS_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 struct members {
     struct scored_member {

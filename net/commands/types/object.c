@@ -1,5 +1,5 @@
 /* Commands on whole keys: RENAME, COPY, OBJECT. */
-#include "net/commands/engine/idle.h"
+#include "net/engine/idle.h"
 #include "net/commands/types/copy.h"
 
 /* Returns false if the key was not renamed. The reply then says why, or the call is parked. */

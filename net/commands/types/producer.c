@@ -14,7 +14,7 @@
 
 #include "core/big_endian.h"
 #include "net/clients/events.h"
-#include "net/commands/types/group.h"
+#include "net/commands/types/stream_group.h"
 
 enum record { BY_MESSAGE = 1, BY_AGE, LIMITS };
 

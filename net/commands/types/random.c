@@ -6,7 +6,7 @@
  * - Many members are chosen in one pass over the set. Each is taken with the probability (members still wanted / members still to come).
  *   This is selection sampling (Knuth 3.4.2).
  * Up to a third of the set counts as few, so that less than half of the draws repeat. */
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 struct pick {
     struct call *call;

@@ -1,7 +1,7 @@
 /* Parts of strings: GETRANGE, SETRANGE, LCS. */
 
-#include "net/commands/engine/fitting.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/fitting.h"
+#include "net/engine/command.h"
 
 /* Turns the start and end of a command into offsets. Negative ones count from the end, and both are included. Returns false for an
  * empty range. */

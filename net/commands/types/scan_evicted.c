@@ -4,7 +4,7 @@
 #include "gossip/fetch/key_names.h"
 #include "lattice/eviction/lacked.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/patience.h"
+#include "net/engine/patience.h"
 
 #define FETCHED_TOGETHER 16U /* few, since the sizes of the values are unknown */
 #define KEYS_PER_POLL 2048U  /* their names fit into one answer */

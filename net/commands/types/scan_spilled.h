@@ -3,7 +3,7 @@
 #ifndef ANNEAL_NET_COMMANDS_TYPES_SCAN_SPILLED_H
 #define ANNEAL_NET_COMMANDS_TYPES_SCAN_SPILLED_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* Starts as {0}. */
 struct met_keys {

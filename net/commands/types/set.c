@@ -1,5 +1,5 @@
 /* Sets. A member that is added again takes a new dot, or a concurrent SREM would win. */
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 static bool set_at(struct call *call, size_t arg, struct place *place) {
     *place = call_place(call, call->argv[arg]);

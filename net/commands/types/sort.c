@@ -9,10 +9,10 @@
 #include <stdlib.h>
 
 #include "net/clients/names.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/fitting.h"
-#include "net/commands/engine/command.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/permit.h"
+#include "net/engine/fitting.h"
+#include "net/engine/command.h"
+#include "net/engine/slices.h"
 
 struct item {
     struct bytes name;

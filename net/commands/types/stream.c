@@ -1,4 +1,4 @@
-/* Streams. lattice/values/stream.h says how they are stored. Consumer groups are in group.c and group_read.c.
+/* Streams. lattice/values/stream.h says how they are stored. Consumer groups are in group.c and stream_group_read.c.
  *
  * Merging. Entries of all nodes are there afterwards, sorted by id. `XADD *` never makes the same id on two nodes, since the lower bits of
  * the second number are those of the node. An entry of another node may arrive below the last id that a client has read, so XREAD can miss
@@ -9,8 +9,8 @@
 #include "lattice/values/position.h"
 #include "lattice/values/stream.h"
 #include "net/clients/waiters.h"
-#include "net/commands/engine/slices.h"
-#include "net/commands/types/group.h"
+#include "net/engine/slices.h"
+#include "net/commands/types/stream_group.h"
 #include "net/commands/types/producer.h"
 #include "net/commands/types/take.h"
 

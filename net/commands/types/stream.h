@@ -3,7 +3,7 @@
 #define ANNEAL_NET_COMMANDS_STREAM_H
 
 #include "lattice/values/stream.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* A stream as it is now. After a write, open it again. */
 struct stream {

@@ -2,10 +2,10 @@
 #include "core/hot.h"
 #include "lattice/shard.h"
 #include "net/commands/types/cache.h"
-#include "net/commands/engine/final.h"
+#include "net/engine/final.h"
 #include "net/commands/types/compare.h"
 #include "net/commands/types/string_expiry.h"
-#include "net/doctor/signs.h"
+#include "net/tools/doctor/signs.h"
 
 static void reply_text(struct call *call, const struct place *place) {
     struct scratch scratch;

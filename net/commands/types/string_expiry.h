@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_STRING_EXPIRY_H
 #define ANNEAL_NET_COMMANDS_STRING_EXPIRY_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 struct expiry_unit {
     const char *word;

@@ -2,7 +2,7 @@
 
 #include "net/clients/session.h"
 #include "net/clients/waiters.h"
-#include "net/doctor/signs.h"
+#include "net/tools/doctor/signs.h"
 
 bool take_arguments(struct call *call, size_t at, const char *first, const char *last, struct take *out) {
     int64_t keys, want = 1;

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_TAKE_H
 #define ANNEAL_NET_COMMANDS_TAKE_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* The arguments of LMPOP and ZMPOP: numkeys key [key ...] (LEFT | RIGHT) [COUNT count] */
 struct take {

@@ -7,13 +7,13 @@
 #include <math.h>
 
 #include "lattice/values/score.h"
-#include "net/commands/engine/command.h"
-#include "net/commands/engine/fitting.h"
-#include "net/commands/engine/slices.h"
+#include "net/engine/command.h"
+#include "net/engine/fitting.h"
+#include "net/engine/slices.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/take.h"
 #include "net/commands/types/zset.h"
-#include "net/doctor/signs.h"
+#include "net/tools/doctor/signs.h"
 
 bool zset_at(struct call *call, size_t arg, struct place *place) {
     *place = call_place(call, call->argv[arg]);

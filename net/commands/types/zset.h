@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_COMMANDS_ZSET_H
 #define ANNEAL_NET_COMMANDS_ZSET_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* Finds the sorted set argv[arg]. Returns false after the error WRONGTYPE. */
 bool zset_at(struct call *call, size_t arg, struct place *place);

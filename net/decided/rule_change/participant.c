@@ -10,7 +10,7 @@
 #include "net/decided/rule_change/keys.h"
 #include "net/node/record_file.h"
 #include "net/node/stamps.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/invalidation/expiry_events.h"
 #include "net/routing/transfer/key_hold.h"

@@ -3,7 +3,7 @@
  * A group that already has keys gets all slots at once, since its clients are waiting. In a new cluster the node with the lowest id divides
  * them, when enough groups have met and all nodes know the same members. So nodes that start together create only one map. */
 #include "core/log.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/groups/migration/state.h"
 #include "net/groups/plan.h"
 

@@ -3,7 +3,7 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "gossip/services/trips.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/forwarding/protocol.h"
 #include "net/groups/migration/state.h"
 #include "net/groups/plan.h"

@@ -4,7 +4,7 @@
  * node->code.shard. */
 #include "core/log.h"
 #include "net/node/mesh.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/groups/migration/state.h"
 #include "net/groups/plan.h"
 #include "persist/disk/temporary_log.h"

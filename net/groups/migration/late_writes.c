@@ -2,7 +2,7 @@
 
 #include "lattice/cache/key_facts.h"
 #include "lattice/replication/reserved.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/rdb_values.h"
 #include "net/routing/transfer/key_transfer.h"
 
 #define FETCHED_AT_ONCE 64U

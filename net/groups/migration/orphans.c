@@ -19,7 +19,7 @@
 
 #include "core/log.h"
 #include "gossip/services/trips.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/rdb_values.h"
 #include "net/groups/migration/state.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/keeper.h"

@@ -3,7 +3,7 @@
  * The monotonic clock stands still while a machine is suspended, but the wall clock does not. So a jump ahead of the wall clock counts as
  * time that has passed. Clients see the jump themselves, since they may run before the driver's thread does. */
 #include "net/leaf/copies/state.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define STALE_MS_DEFAULT 5000
 #define JUMP_US (20 * MS) /* the two clocks are not read at the same moment */

@@ -3,7 +3,7 @@
  * tick. */
 #include "net/clients/session.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/gate.h"
+#include "net/engine/gate.h"
 #include "net/leaf/copies/state.h"
 
 #define VISITS_A_TICK 8192U

@@ -3,7 +3,7 @@
  * A new copy enters a small queue. It moves to the main queue if it is read again before it reaches the front, or is fetched again soon
  * after its eviction. So a scan passes only through the small queue. In the main queue, each use earns a copy another round. */
 #include "net/leaf/copies/state.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define LIMIT_DEFAULT_BYTES (UINT64_C(256) << 20)
 #define SMALL_SHARE 8U

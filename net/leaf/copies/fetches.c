@@ -4,7 +4,7 @@
  * would never be copied. */
 #include "net/clients/session.h"
 #include "net/leaf/copies/state.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define FETCHES_SHARE 8U /* open fetches may take 1/8 of the memory */
 #define VALUE_SHARE 16U

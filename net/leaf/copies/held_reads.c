@@ -1,6 +1,6 @@
 /* Reads that wait for their fetches, or for earlier replies (../local_commands.h). */
 #include "net/clients/session.h"
-#include "net/commands/engine/on_leaf.h"
+#include "net/engine/on_leaf.h"
 #include "net/leaf/copies/reads.h"
 #include "net/routing/routing.h"
 

@@ -1,10 +1,10 @@
 /* Runs the reads of clients on copies. */
 #include "lattice/access/readers.h"
 #include "net/clients/session.h"
-#include "net/commands/engine/fitting.h"
-#include "net/commands/engine/gate.h"
-#include "net/commands/engine/on_leaf.h"
-#include "net/commands/engine/permit.h"
+#include "net/engine/fitting.h"
+#include "net/engine/gate.h"
+#include "net/engine/on_leaf.h"
+#include "net/engine/permit.h"
 #include "net/leaf/copies/reads.h"
 
 #define ASSUMED_LEASE_MS 1000U

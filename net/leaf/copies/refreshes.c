@@ -2,9 +2,9 @@
  *
  * Clients see the new TTL at once, but a copy is served only until the expiry that the member has confirmed. A refresh is sent only while
  * its copy is valid. So one that has waited, as in an outage, first learns of a deletion or a shorter TTL, and yields to it. */
-#include "net/commands/engine/permit.h"
+#include "net/engine/permit.h"
 #include "net/leaf/copies/state.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define FAR_MS 10000       /* the least confirmed TTL: enough to reach another member */
 #define ROUNDING_MS 1100   /* the member may have to send whole seconds, and its clock differs */

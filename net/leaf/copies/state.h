@@ -7,7 +7,7 @@
 
 #include "core/fifo.h"
 #include "core/minmax.h"
-#include "net/commands/engine/invalidating.h"
+#include "net/engine/invalidating.h"
 #include "net/leaf/copies/copies.h"
 #include "net/leaf/wire/copies.h"
 #include "net/routing/transfer/key_transfer.h"

@@ -1,7 +1,7 @@
 /* The tables of copies, and their values in the shards. */
 #include "net/clients/tracking.h"
 #include "net/leaf/copies/state.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 /* Values are written as if no expiry had passed. An expired copy thus keeps its bytes, in case its key was extended. */
 #define WRITTEN_AT_MS 1

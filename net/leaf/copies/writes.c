@@ -2,7 +2,7 @@
  *
  * A refused write invalidates them only if it would remove data, as a logout does. Other refused writes keep the copies, since an offline
  * leaf cannot replace them. */
-#include "net/commands/engine/permit.h"
+#include "net/engine/permit.h"
 #include "net/leaf/copies/state.h"
 
 bool copies_user_may(const struct copies *all, const struct call *call) {

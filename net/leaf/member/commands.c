@@ -4,14 +4,14 @@
 #include "net/leaf/member/commands.h"
 
 #include "core/minmax.h"
-#include "net/commands/engine/on_leaf.h"
-#include "net/commands/engine/renames.h"
-#include "net/commands/types/memcached_check.h"
+#include "net/engine/on_leaf.h"
+#include "net/engine/renames.h"
+#include "net/frontend/memcached/commands/memcached_check.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/leaves_private.h"
 #include "net/leaf/member/values.h"
 #include "net/leaf/wire/commands.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/forwarding/forward_call.h"
 #include "net/routing/serving/restrictions.h"
 

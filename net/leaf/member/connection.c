@@ -8,10 +8,10 @@
 #include "core/log.h"
 #include "core/minmax.h"
 #include "gossip/replication/resync.h"
-#include "net/commands/engine/permit.h"
+#include "net/engine/permit.h"
 #include "net/leaf/member/leaves_private.h"
-#include "net/options.h"
-#include "net/server/protocol.h"
+#include "net/options/options.h"
+#include "net/frontend/server/protocol.h"
 
 #define ROOM_BYTES (256U << 10)
 #define UNREAD_BYTES_MAX (CHANNEL_WINDOW_MAX + (8U << 20))

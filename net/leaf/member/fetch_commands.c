@@ -2,9 +2,9 @@
 
 #include "lattice/invalidation/copied.h"
 #include "lattice/eviction/lacked.h"
-#include "net/commands/engine/ask.h"
-#include "net/commands/engine/invalidating.h"
-#include "net/options.h"
+#include "net/engine/ask.h"
+#include "net/engine/invalidating.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/serving/node_session.h"

@@ -12,13 +12,13 @@
 #include "core/minmax.h"
 #include "net/clients/accounts.h"
 #include "net/clients/types.h"
-#include "net/commands/engine/renames.h"
+#include "net/engine/renames.h"
 #include "net/leaf/member/fetch_commands.h"
 #include "net/leaf/member/invalidations.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/values.h"
 #include "net/leaf/wire/link.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_streams.h"
 
 #define VALUE_BYTES_MAX (64U << 20)

@@ -4,9 +4,9 @@
  * reply ends. If routing has forwarded the request, a deferred command (net/routing/forwarding/forward.h) does that. */
 #include "net/leaf/member/leaf_session.h"
 
-#include "net/commands/engine/permit.h"
+#include "net/engine/permit.h"
 #include "net/leaf/member/leaves_private.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define KEPT_BYTES 256U
 #define SESSION_BYTES ((int64_t)(sizeof(struct session) + sizeof(struct leaf_session) + KEPT_BYTES))

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 #define ANNEAL_NET_LEAF_MEMBER_LEAVES_PRIVATE_H
 
-#include "net/commands/engine/dependencies.h"
+#include "net/engine/dependencies.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/member/roster.h"
 #include "net/leaf/wire/channel.h"
@@ -89,7 +89,7 @@ bool leaf_has_new_room(const struct leaf *leaf);
 /* The member's end of net/leaf/wire/copies.h. */
 extern const struct member_service copies_member_service;
 
-/* The member's end of LEAF_ORDER. Its frames hold items of net/commands/engine/dependencies.h. */
+/* The member's end of LEAF_ORDER. Its frames hold items of net/engine/dependencies.h. */
 
 extern const struct member_service order_member_service;
 

@@ -8,12 +8,12 @@
 #include "net/clients/events.h"
 #include "net/clients/pubsub_leaves.h"
 #include "net/clients/tracking.h"
-#include "net/commands/engine/permit.h"
-#include "net/commands/engine/renames.h"
+#include "net/engine/permit.h"
+#include "net/engine/renames.h"
 #include "net/leaf/member/leaf_session.h"
 #include "net/leaf/wire/messages.h"
-#include "net/options.h"
-#include "net/reply.h"
+#include "net/options/options.h"
+#include "net/reply/reply.h"
 
 #define BACKLOG_BYTES_MAX (16U << 20)
 #define OUTBOX_BYTES_MAX (64U << 20) /* that wait for the runner; leaves share these messages */

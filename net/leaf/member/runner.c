@@ -2,7 +2,7 @@
 #include "core/minmax.h"
 #include "net/leaf/member/leaves_private.h"
 #include "net/leaf/wire/compression.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define LEAVES_A_STEP 64
 

@@ -1,7 +1,7 @@
 #include "net/leaf/member/values.h"
 
 #include "core/text.h"
-#include "net/commands/rdb/rdb.h"
+#include "persist/rdb/rdb.h"
 #include "net/routing/transfer/key_transfer.h"
 
 #define NUMBERS_BEFORE_RECORD 4

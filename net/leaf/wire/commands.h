@@ -2,7 +2,7 @@
  * client of the leaf. The leaf sends:
  *
  *   LIMITS   rules renames                 for all later requests: the ACL rules of the client's own user, or nothing if it may do all,
- *                                          and the leaf's rename-command (net/commands/engine/renames.h)
+ *                                          and the leaf's rename-command (net/engine/renames.h)
  *   BATCH    flags window count request*   opens the session if it is new. All earlier requests of the session have their replies.
  *                                          With BATCH_NOLOOP, the client's number as a writer (messages.h) follows the flags
  *   RESUME                                 answers PAUSED, once the client has read its replies

@@ -122,7 +122,7 @@ maxUnavailable: 1
 metrics:
   # Both need the Prometheus Operator.
   podMonitor: false
-  rules: ""  # --set-file metrics.rules=net/http/alerts.yml
+  rules: ""  # --set-file metrics.rules=net/frontend/http/alerts.yml
   labels: {}  # by which your Prometheus selects them
   tlsConfig: {}  # of the PodMonitor, with tls.only; empty: from tls.secret, for the name SERVICE.NAMESPACE.svc
 

@@ -89,8 +89,8 @@ add_documents() {
     } >>"$doc/copyright"
     printf 'anneal (%s) unstable; urgency=medium\n\n  * Release %s. The git history lists its changes.\n\n -- %s  %s\n' \
         "$VERSION" "$VERSION" "$maintainer" "$(date -u -R -d "@$SOURCE_DATE_EPOCH")" | gzip -9n >"$doc/changelog.gz"
-    for file in alerts.yml grafana.json; do put "$root/usr/share/anneal/$file" <"net/http/$file"; done
-    for file in net/docs/*.png net/http/page.png; do put "$doc/manual/${file##*/}" <"$file"; done
+    for file in alerts.yml grafana.json; do put "$root/usr/share/anneal/$file" <"net/frontend/http/$file"; done
+    for file in net/docs/*.png net/frontend/http/page.png; do put "$doc/manual/${file##*/}" <"$file"; done
     for file in net/docs/*.md; do relink <"$file" | put "$doc/manual/${file##*/}"; done
 }
 

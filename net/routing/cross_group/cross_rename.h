@@ -9,7 +9,7 @@
 #ifndef ANNEAL_NET_ROUTING_CROSS_GROUP_CROSS_RENAME_H
 #define ANNEAL_NET_ROUTING_CROSS_GROUP_CROSS_RENAME_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 bool cross_rename_is_available(const struct host *h); /* true if the format level allows it */
 bool cross_rename_has_begun(const struct session *s);

@@ -4,7 +4,7 @@
 #include "net/routing/cross_group/fan_out.h"
 #include "net/routing/forwarding/forward.h"
 #include "net/routing/cross_group/split_exec.h"
-#include "net/server/request.h"
+#include "net/frontend/server/request.h"
 
 #define DETACHED_MAX 1024U /* per thread; further commands stop as if this node had failed */
 

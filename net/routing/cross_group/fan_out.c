@@ -3,7 +3,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/commands/engine/gate.h"
+#include "net/engine/gate.h"
 #include "net/routing/locating/fence.h"
 #include "net/routing/forwarding/forward_call.h"
 #include "net/routing/locating/locate.h"

@@ -7,7 +7,7 @@
 #ifndef ANNEAL_NET_ROUTING_CROSS_GROUP_FAN_OUT_H
 #define ANNEAL_NET_ROUTING_CROSS_GROUP_FAN_OUT_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/routing/locating/rule.h"
 
 enum key_kinds fan_out_kinds(const struct rule *rule, unsigned selected, const struct call *call);

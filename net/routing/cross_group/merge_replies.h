@@ -3,7 +3,7 @@
 #ifndef ANNEAL_NET_ROUTING_CROSS_GROUP_MERGE_REPLIES_H
 #define ANNEAL_NET_ROUTING_CROSS_GROUP_MERGE_REPLIES_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* Merges a reply into *sum, which starts empty. The first error wins. FAN_OUT_ANY takes the reply if `is_drawn`, or if *sum has no key. */
 void replies_merge(enum fan_out how, struct buf *sum, struct bytes reply, bool is_drawn);

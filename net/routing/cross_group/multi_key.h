@@ -3,7 +3,7 @@
 #ifndef ANNEAL_NET_ROUTING_CROSS_GROUP_MULTI_KEY_H
 #define ANNEAL_NET_ROUTING_CROSS_GROUP_MULTI_KEY_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 void multi_key_begin(struct call *call);
 

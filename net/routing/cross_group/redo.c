@@ -7,7 +7,7 @@
 #include "lattice/transfer/intents.h"
 #include "lattice/merging/merging.h"
 #include "net/clients/names.h"
-#include "net/commands/engine/gate.h"
+#include "net/engine/gate.h"
 #include "net/routing/destination.h"
 #include "net/routing/locating/locate.h"
 #include "net/routing/routing.h"

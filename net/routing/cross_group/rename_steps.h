@@ -13,7 +13,7 @@
 #ifndef ANNEAL_NET_ROUTING_CROSS_GROUP_RENAME_STEPS_H
 #define ANNEAL_NET_ROUTING_CROSS_GROUP_RENAME_STEPS_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 enum rename_step { STEP_READ, STEP_WRITE, STEP_AWAIT, STEP_DELETE, STEP_UNDO, STEP_RELEASE, RENAME_STEPS };
 enum step_flag {

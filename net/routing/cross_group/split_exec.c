@@ -1,7 +1,7 @@
 #include "net/routing/cross_group/split_exec.h"
 
-#include "net/commands/engine/permit.h"
-#include "net/options.h"
+#include "net/engine/permit.h"
+#include "net/options/options.h"
 #include "net/routing/cross_group/cross_rename.h"
 #include "net/routing/forwarding/forward_call.h"
 #include "net/routing/forwarding/batching.h"

@@ -1,7 +1,7 @@
 #include "net/routing/forwarding/forward_call.h"
 
-#include "net/commands/engine/monotonic.h"
-#include "net/commands/engine/traits.h"
+#include "net/engine/monotonic.h"
+#include "net/engine/traits.h"
 #include "net/routing/locating/cross_slot.h"
 
 static void add_needs(struct call *call, struct forward_options *kind, struct attached *attached) {

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_NET_ROUTING_FORWARDING_FORWARD_CALL_H
 #define ANNEAL_NET_ROUTING_FORWARDING_FORWARD_CALL_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/routing/forwarding/forward.h"
 
 /* A command with effects must not run twice. */

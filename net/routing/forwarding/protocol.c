@@ -2,7 +2,7 @@
 
 #include "net/clients/host.h"
 #include "net/clients/scripts.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/forwarding/route.h"
 
 #define SPARES_MAX 1024U

@@ -18,7 +18,7 @@
  * A request carries all client state that it needs, so it can be resent to another leader. It is one command, or a whole transaction.
  * `unnamed` is 0, or 1 + the number of a memcached command. `watches` counts the client's active WATCH commands, so that EXEC fails if the
  * serving end has not run them all. From format level 3 on, `0 0 text` precedes each command of a leaf: its dependencies
- * (commands/engine/dependencies.h).
+ * (engine/dependencies.h).
  *
  * The serving end (serving/downstream.h) is the Raft leader, or a node of another group. It sends:
  *   REPLY    reply                     reply := session number database flags bytes posts reads lasts-ms
@@ -46,7 +46,7 @@
  *   UNREACHABLE   id                   it reaches no node that has them
  *
  * From format level 3 on, WANT follows HELLO at once, and the leader also sends the events since `seen`. Each request has
- * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (commands/engine/report.h) follows lasts-ms in its
+ * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (engine/report.h) follows lasts-ms in its
  * reply. `address` is the client's if MONITOR runs, else empty; `noloop` is tracking_noloop. The serving end also sends:
  *   CHANGED_BY    noloop database key  CHANGED, by a client with NOLOOP
  *   EXPIRED       time database key    the event `expired` (expiry_events.h)
@@ -64,7 +64,7 @@
 
 #include "core/pack.h"
 #include "gossip/gossip.h"
-#include "net/commands/engine/report.h"
+#include "net/engine/report.h"
 
 enum forwarding_item {
     ITEM_HELLO,
@@ -122,7 +122,7 @@ enum forwarded_flag {
     FORWARDED_PART = 8, /* part of a fan-out: applies to the serving group only */
     FORWARDED_HOP = 16, /* unit of the hop count, which rises when a node forwards the request again */
     FORWARDED_REPORTS = 256,
-    FORWARDED_RENAMES = 512,  /* from format level 3 on: renames_packed (commands/engine/renames.h) follows `noloop` */
+    FORWARDED_RENAMES = 512,  /* from format level 3 on: renames_packed (engine/renames.h) follows `noloop` */
     FORWARDED_UNTIMED = 1024, /* from format level 3 on: the request is not in the sample of timed ones (clients/counts.h) */
     FORWARDED_IMPORT = 2048,  /* from format level 3 on: unit of an `enum import_mode` */
 };

@@ -1,7 +1,7 @@
 #include "net/routing/forwarding/reply_posts.h"
 
 #include "core/locks.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/routing/forwarding/forward.h"
 #include "persist/disk/keeper.h"
 

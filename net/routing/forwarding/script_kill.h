@@ -7,7 +7,7 @@
 #define ANNEAL_NET_ROUTING_FORWARDING_SCRIPT_KILL_H
 
 #include "net/clients/scripts.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 void script_kill_listen(struct host *h);
 void script_kill_stop_listening(struct host *h);

@@ -8,7 +8,7 @@
 #include "core/locks.h"
 #include "core/minmax.h"
 #include "lattice/invalidation/copied.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 #define NUMBER_BITS 16
 #define NUMBER_MAX 0xffffU

@@ -2,7 +2,7 @@
 #include "net/routing/invalidation/copy_streams.h"
 
 #include "core/locks.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_index.h"
 
 #define PING_US 100000

@@ -1,7 +1,7 @@
 /* The serving node's end of copy_streams.h. */
 #include "core/locks.h"
-#include "net/commands/engine/dependencies.h"
-#include "net/options.h"
+#include "net/engine/dependencies.h"
+#include "net/options/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/invalidation/copy_streams.h"
 

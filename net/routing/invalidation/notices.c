@@ -1,6 +1,6 @@
 /* Tells downstream nodes (serving/downstream.h) which keys their clients have read, and sends them keyspace events. */
 #include "net/clients/tracking.h"
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 #include "net/routing/serving/node_session.h"
 
 bool routing_tracks_reads(const struct session *s) { return s->routing && s->routing->remote.tracks; }

@@ -1,8 +1,8 @@
 #include "net/routing/locating/cross_slot.h"
 
 #include "core/log.h"
-#include "net/doctor/signs.h"
-#include "net/options.h"
+#include "net/tools/doctor/signs.h"
+#include "net/options/options.h"
 #include "net/routing/cross_group/cross_rename.h"
 #include "net/routing/cross_group/fan_out.h"
 #include "net/routing/forwarding/forward_call.h"

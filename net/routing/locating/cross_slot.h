@@ -5,7 +5,7 @@
 #ifndef ANNEAL_NET_ROUTING_LOCATING_CROSS_SLOT_H
 #define ANNEAL_NET_ROUTING_LOCATING_CROSS_SLOT_H
 
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 /* False if no call of the command can span slots. */
 static inline bool cross_slot_concerns(const struct command *c) {

@@ -1,7 +1,7 @@
 #include "net/routing/locating/fence.h"
 
 #include "core/hot.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/locating/locate.h"
 
 #define PATIENCE_US 15000000 /* longer than a migration takes to give up on an unreachable node */

@@ -4,7 +4,7 @@
 #define ANNEAL_NET_ROUTING_LOCATING_LOCATE_H
 
 #include "net/clients/transaction.h"
-#include "net/commands/engine/gate.h"
+#include "net/engine/gate.h"
 #include "net/routing/destination.h"
 
 /* The caller sets `slot_map`, and zeroes the other fields. A key that is about to arrive counts as one of this group. */

@@ -4,7 +4,7 @@
 #include "core/pack.h"
 #include "lattice/values/database.h"
 #include "lattice/values/hash.h"
-#include "net/options.h"
+#include "net/options/options.h"
 
 /* One text, parsed. */
 struct selector {

@@ -4,7 +4,7 @@
 
 #include "net/routing/serving/downstream.h"
 #include "net/routing/serving/runner.h"
-#include "net/server/pipeline.h"
+#include "net/frontend/server/pipeline.h"
 
 /* The client's state that a request carries. Most requests of a pipeline have the same. */
 struct node_head {

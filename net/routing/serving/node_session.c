@@ -4,8 +4,8 @@
 
 #include "core/pack.h"
 #include "net/clients/scripts.h"
-#include "net/commands/engine/dependencies.h"
-#include "net/commands/engine/renames.h"
+#include "net/engine/dependencies.h"
+#include "net/engine/renames.h"
 #include "net/routing/cross_group/cross_rename.h"
 #include "net/routing/cross_group/split_exec.h"
 #include "net/routing/invalidation/copy_streams.h"

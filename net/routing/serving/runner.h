@@ -17,8 +17,8 @@
 
 #include "net/clients/thread_port.h"
 #include "net/routing/forwarding/forward.h"
-#include "net/server/deadlines.h"
-#include "net/server/request.h"
+#include "net/frontend/server/deadlines.h"
+#include "net/frontend/server/request.h"
 
 /* Starts as {0}, with the first two fields set where they apply. Its user ends it with worker_fini. */
 struct runner {

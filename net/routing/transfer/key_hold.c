@@ -1,7 +1,7 @@
 #include "net/routing/transfer/key_hold.h"
 
 #include "gossip/fetch/holders.h"
-#include "net/options.h"
+#include "net/options/options.h"
 #include "net/routing/forwarding/protocol.h"
 #include "persist/archive/archive.h"
 #include "persist/disk/temporary_log.h"

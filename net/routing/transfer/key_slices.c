@@ -6,7 +6,7 @@
 #include "core/minmax.h"
 #include "lattice/operations/consumers.h"
 #include "lattice/values/group.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/rdb_values.h"
 #include "net/routing/transfer/key_transfer.h"
 
 #define SLICE_BYTES (48U << 10) /* larger deltas are paced */

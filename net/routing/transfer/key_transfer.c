@@ -3,8 +3,8 @@
 #include <assert.h>
 
 #include "core/minmax.h"
-#include "net/commands/engine/fitting.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/fitting.h"
+#include "net/engine/rdb_values.h"
 
 /* ------------------------------------------------------------------ reading */
 

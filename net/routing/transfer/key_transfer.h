@@ -21,7 +21,7 @@
 #include "core/pack.h"
 #include "lattice/invalidation/note.h"
 #include "lattice/invalidation/revoked.h"
-#include "net/commands/rdb/values.h"
+#include "net/engine/rdb_values.h"
 #include "net/routing/transfer/key_slices.h"
 #include "persist/rdb/value.h"
 

@@ -1,6 +1,6 @@
 /* A type for tests, as somebody would add one: a map whose fields keep their greatest value. Concurrent writes leave several values in a
  * field; read_greatest (changes.txt) says which of them is seen. */
-#include "net/commands/engine/command.h"
+#include "net/engine/command.h"
 
 static void cmd_maxset(struct call *call) {
     struct place place = call_place(call, call->argv[1]);

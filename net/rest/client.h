@@ -1,9 +1,0 @@
-/* Upstash's REST protocol: Redis commands over HTTP/1.1. Sans-I/O. */
-#ifndef ANNEAL_NET_REST_CLIENT_H
-#define ANNEAL_NET_REST_CLIENT_H
-
-#include "net/server/protocol.h"
-
-extern const struct protocol rest_protocol;
-
-#endif

@@ -1,0 +1,118 @@
+#include "net/tools/doctor/evidence.h"
+
+#include "core/minmax.h"
+#include "lattice/values/hash.h"
+
+void clue_keep_key(struct clue *c, struct bytes key) {
+    c->key_len = min_u64(key.len, sizeof c->key);
+    if (!key.len) return;
+    size_t head = c->key_len * 3 / 4, tail = c->key_len - head;
+    memcpy(c->key, key.data, head);
+    memcpy(c->key + head, key.data + key.len - tail, tail);
+}
+
+static size_t count_fitting(const struct key_pattern *p, const struct key_list *keys) {
+    size_t count = 0;
+    for (size_t i = 0; i < keys->count; i++) count += key_pattern_fits(p, keys->at[i]);
+    return count;
+}
+
+static void widen(struct clue *c, const struct key_list *keys) {
+    size_t fitting = c->needs_database ? 0 : count_fitting(&c->pattern, keys);
+    if (!fitting || fitting == keys->count || c->kind == FINDING_UNDONE_LOGOUTS || c->kind == FINDING_REVOKED_WRITES) return;
+    struct key_pattern wider = key_pattern_by_prefix(clue_key(c));
+    if (count_fitting(&wider, keys) == keys->count)
+        c->pattern = wider;
+    else
+        c->needs_database = true;
+}
+
+static bool covers(const struct clue *c, const struct clue *other) {
+    if (c->kind != other->kind || c->database != other->database || c->remedy != other->remedy) return false;
+    return !strcmp(c->pattern.text, other->pattern.text) || key_pattern_fits(&c->pattern, clue_key(other));
+}
+
+/* Returns the clue that now stands for the new one, or NULL. */
+static struct clue *merge(struct clues *all, const struct clue *fresh) {
+    size_t of_kind = 0;
+    for (struct clue *c = all->at; c < all->at + all->count; c++) {
+        of_kind += c->kind == fresh->kind;
+        if (!covers(c, fresh)) continue;
+        c->seen_us = max_i64(c->seen_us, fresh->seen_us);
+        c->count += fresh->count;
+        c->needs_database |= fresh->needs_database;
+        clue_keep_key(c, clue_key(fresh));
+        return c;
+    }
+    if (of_kind == CLUES_OF_A_KIND || all->count == CLUES_MAX) return NULL;
+    all->at[all->count] = *fresh;
+    return &all->at[all->count++];
+}
+
+void evidence_add(struct evidence *e, struct clue clue, struct bytes key, const struct key_list *others) {
+    clue_keep_key(&clue, key);
+    pthread_mutex_lock(&e->lock);
+    struct clue *kept = merge(&e->clues, &clue);
+    if (kept) kept->needs_database |= !*kept->pattern.text;
+    if (kept && others) widen(kept, others);
+    pthread_mutex_unlock(&e->lock);
+}
+
+void evidence_widen(struct evidence *e, unsigned database, const struct key_list *keys) {
+    pthread_mutex_lock(&e->lock);
+    for (size_t i = 0; i < e->clues.count; i++)
+        if (e->clues.at[i].database == database) widen(&e->clues.at[i], keys);
+    pthread_mutex_unlock(&e->lock);
+}
+
+void evidence_claim(struct evidence *e, uint64_t client, struct bytes key) {
+    struct claim_run *run = &e->claims[sign_bucket(key)];
+    uint64_t id = hash_content(key, client);
+    pthread_mutex_lock(&e->lock);
+    *run = (struct claim_run){id, run->id ? 0 : run->releases};
+    pthread_mutex_unlock(&e->lock);
+}
+
+unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key) {
+    struct claim_run *run = &e->claims[sign_bucket(key)];
+    uint64_t id = hash_content(key, client);
+    pthread_mutex_lock(&e->lock);
+    unsigned releases = run->id == id ? ++run->releases : 0;
+    if (releases) run->id = 0;
+    pthread_mutex_unlock(&e->lock);
+    return releases;
+}
+
+void evidence_lease(struct evidence *e, struct bytes key) {
+    pthread_mutex_lock(&e->lock);
+    clue_keep_key(&e->leases[sign_bucket(key)], key);
+    pthread_mutex_unlock(&e->lock);
+}
+
+bool evidence_has_lease(struct evidence *e, const struct key_pattern *p) {
+    bool has = false;
+    pthread_mutex_lock(&e->lock);
+    for (size_t i = 0; i < SIGN_BUCKETS && !has; i++) has = key_pattern_fits(p, clue_key(&e->leases[i]));
+    pthread_mutex_unlock(&e->lock);
+    return has;
+}
+
+/* Clues that were widened to one pattern become one here. */
+void evidence_sift(struct evidence *e, bool (*is_over)(const struct clue *c, const void *arg), const void *arg, struct clues *out) {
+    out->count = 0;
+    pthread_mutex_lock(&e->lock);
+    CLUES_EACH (c, &e->clues)
+        if (!is_over(c, arg)) merge(out, c);
+    e->clues.count = out->count;
+    memcpy(e->clues.at, out->at, out->count * sizeof *out->at);
+    pthread_mutex_unlock(&e->lock);
+}
+
+void evidence_clear(struct evidence *e) {
+    pthread_mutex_lock(&e->lock);
+    e->clues.count = 0;
+    memset(e->claims, 0, sizeof e->claims);
+    memset(e->leases, 0, sizeof e->leases);
+    atomic_store(&e->was_cleared, true);
+    pthread_mutex_unlock(&e->lock);
+}
