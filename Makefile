@@ -107,7 +107,7 @@ NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main/main.c net/package/
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(IS_CHECKED)$(findstring clang,$(CC)),,-flto=auto)
-SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands memcached node resp rest routing script server) net/reply/reply.c \
+SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands engine node reply routing script $(addprefix frontend/,memcached resp rest server)) \
            gossip/gossip.c gossip/members/time.c gossip/services/acks.c gossip/services/written.c persist/disk/keeper.c persist/disk/wal.c
 # On x86-64, gcc clears a struct with rep stos, which takes longer to start than vector stores take in all.
 CLEARING = $(call once,CLEARING,$(if $(findstring x86_64,$(shell $(CC) -dumpmachine)),-mmemset-strategy=vector_loop:512:noalign$(comma)libcall:-1:noalign))

@@ -4,9 +4,10 @@
 # A room is a folder, without the folders in it. Its line says what its files may include besides each other:
 #     net/script     that room
 #     lattice/       that room and all rooms in it
-#     net/reply/reply.h    that header alone
+#     net/reply    that header alone
 # Clients, the gate and the server know routing only by routing.h, and routing knows neither net/groups nor net/decided.
-# The folders of net/routing count as one room, since a served command may be forwarded again.
+# Some folders call each other, and so count as one room (see `folder` below): those of net/routing, the features of a shard's cache,
+# and gossip about evicted values with the layer that it extends.
 # A room can only use rooms that stand above it, so rooms form no circle. Single headers are the exceptions, each by its name.
 rooms() {
     cat <<'END'
@@ -24,7 +25,7 @@ lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h
 gossip/replication: core lattice/ gossip/members gossip/gossip.h
-gossip/services: core lattice/ gossip/members gossip/replication gossip/services/express.h gossip/services/streams.h gossip/services/trips.h
+gossip/services: core lattice/ gossip/members gossip/replication gossip/gossip.h
 gossip: core lattice/ gossip/
 
 persist: core lattice/
@@ -37,46 +38,51 @@ persist/rdb: core lattice/
 persist/backup: core lattice/ persist
 persist/inspect: core lattice/ persist/
 
+net/options: core lattice/values persist/store
+net/reply: core
 net/node/tier: core lattice/ gossip/ persist/ net/node/node.h net/node/room_loading.h
-net/node: core lattice/ gossip/ persist/ net/node/tier net/options/options.h
+net/node: core lattice/ gossip/ persist/ net/node/tier net/options
 net/dial: core
 net/users: core
-net/script: core lattice/ net/reply/reply.h
-net/clients: core net/leaf/upstream.h net/clients/leaf_status.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options/options.h net/reply/reply.h net/routing/routing.h net/tools/doctor/doctor.h
-net/engine: core lattice/ gossip/ persist/disk persist/backup net/node/ net/users net/script net/clients net/options/options.h net/reply/reply.h net/routing/routing.h net/tools/doctor/signs.h
-net/commands/rdb: core lattice/ persist/rdb net/engine net/clients/wait.h
+net/script: core lattice/ net/reply
+net/clients: core net/leaf/upstream.h net/leaf/member/leaves.h lattice/ gossip/ persist/disk net/node net/users net/script net/options net/reply net/routing/routing.h net/tools/doctor/doctor.h
+net/engine: core lattice/ gossip/ persist/disk persist/rdb persist/backup net/node/ net/users net/script net/clients net/options net/reply net/routing/routing.h net/tools/doctor/signs.h
 net/frontend/server: core lattice/access/prefetch.h lattice/access/readers.h net/node/ net/clients net/engine net/routing/routing.h
 
-net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/commands/rdb net/frontend/server net/options/options.h net/reply/reply.h net/tools/doctor/signs.h
-net/groups: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/routing net/options/options.h net/reply/reply.h
-net/decided/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options/options.h
-net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/decided/destination.h net/decided/replica/replica.h net/options/options.h
-net/decided: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/routing net/decided/ net/options/options.h net/reply/reply.h
+net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/options net/reply net/tools/doctor/signs.h
+net/groups: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/routing net/options net/reply
+net/decided/replica: core lattice/ persist/ net/node
+net/decided/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options
+net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/decided/destination.h net/decided/replica net/options
+net/decided: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/routing net/decided/ net/options net/reply
+
+net/commands/types: core lattice/ gossip/ persist/rdb net/node/ net/script net/clients net/engine net/routing net/groups/global_facts.h net/metrics.h net/options net/tools/doctor/signs.h
+net/frontend/memcached/commands: core lattice/ net/clients net/engine net/commands/types net/options net/metrics.h net/tools/doctor/signs.h
+net/tools/backup/commands: core gossip/ persist/backup persist/rdb net/clients net/engine net/routing net/options
+net/frontend/tls: core net/clients net/frontend/server net/options
+net/peers: core net/dial net/node/
 
 net/leaf/wire: core gossip/members/congestion.h
-net/leaf/member: core net/groups/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/engine net/commands/rdb persist/rdb net/frontend/server net/routing net/leaf/wire net/options/options.h net/reply/reply.h net/frontend/memcached/commands/memcached_check.h
-net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/engine net/commands/rdb persist/rdb net/frontend/server net/routing net/leaf/wire net/options/options.h net/reply/reply.h net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
-net/leaf: core net/dial net/peers/address.h net/frontend/tls/client_openssl.h lattice/ gossip/ net/node/ net/users net/clients net/engine net/commands/rdb persist/rdb net/frontend/server net/routing net/leaf/wire net/options/options.h net/reply/reply.h net/leaf/copies
+net/leaf/member: core net/groups/global_facts.h lattice/ gossip/ net/node/ net/users net/clients net/engine persist/rdb net/frontend/server net/routing net/leaf/wire net/options net/reply net/frontend/memcached/commands
+net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/engine persist/rdb net/frontend/server net/routing net/leaf/wire net/options net/reply net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
+net/leaf: core net/dial net/peers net/frontend/tls lattice/ gossip/ net/node/ net/users net/clients net/engine persist/rdb net/frontend/server net/routing net/leaf/wire net/options net/reply net/leaf/copies
 
-net/tools/doctor: core lattice/ gossip/ net/clients net/engine net/routing net/decided/ net/options/options.h net/leaf/copies/copies.h net/leaf/order.h net/clients/leaf_status.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
-net/commands/types: core lattice/ gossip/ persist/rdb persist/backup net/node/ net/script net/clients net/engine net/commands/rdb net/routing net/groups/global_facts.h net/metrics.h net/options/options.h net/tools/doctor/signs.h
-net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/engine net/commands/rdb net/routing net/groups net/decided/ net/metrics.h net/options/options.h net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/tools/doctor/signs.h
+net/tools/doctor: core lattice/ gossip/ net/clients net/engine net/routing net/decided/ net/options net/leaf/copies/copies.h net/leaf/order.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
+net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/engine net/routing net/groups net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/tools/doctor/signs.h
 net/commands: net/engine
-net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/commands/ net/frontend/server net/routing net/groups net/options/options.h
+net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/commands/ net/frontend/server net/routing net/groups net/options
 
-net/frontend/tls: core net/clients net/frontend/server net/options/options.h
 net/frontend/resp: core net/clients net/frontend/server net/engine/renames.h
-net/frontend/memcached: core net/clients net/commands/ net/frontend/server net/routing/routing.h
-net/frontend/rest: core net/clients net/engine net/frontend/server net/options/options.h net/reply/reply.h net/leaf/blocking.h net/routing/cross_group/merge_replies.h
-net/tools/import: core net/dial net/frontend/tls/client_openssl.h lattice/ persist/disk net/clients net/commands/ net/frontend/server net/frontend/resp net/options/options.h net/reply/reply.h net/routing/routing.h net/routing/locating/slots.h
-net/tools/import/files: core lattice/ persist/disk persist/archive persist/rdb net/tools/import net/node net/commands/ net/options/options.h net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h net/tools/doctor/health.h gossip/replication/file_loads.h
-net/tools/backup: core lattice/values persist/backup net/engine/renames.h net/routing/locating/slots.h net/tools/import net/reply/reply.h
-net/tools/init: core net/users net/options/options.h
-net/peers: core net/dial net/node/
-net/frontend/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/groups net/decided/ net/metrics.h net/options/options.h net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/leaf/
+net/frontend/memcached: core net/clients net/frontend/memcached/commands net/frontend/server net/routing/routing.h
+net/frontend/rest: core net/clients net/engine net/frontend/server net/options net/reply net/leaf/blocking.h net/routing/cross_group/merge_replies.h
+net/tools/import: core persist/rdb net/dial net/frontend/tls lattice/ persist/disk net/clients net/engine net/commands/ net/frontend/server net/frontend/resp net/options net/reply net/routing/routing.h net/routing/locating/slots.h
+net/tools/import/files: core lattice/ persist/disk persist/archive persist/rdb net/tools/import net/node net/engine net/commands/ net/options net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h net/tools/doctor/health.h gossip/replication/file_loads.h
+net/tools/backup: core lattice/values persist/backup net/engine/renames.h net/routing/locating/slots.h net/tools/import net/reply
+net/tools/init: core net/users net/options
+net/frontend/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/groups net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/
-net/package: net/options/options.h
+net/package: net/options
 
 sim/devices: core persist/disk persist/store
 sim/locks: core
@@ -99,7 +105,7 @@ hidden() {
 forms='\b(form_of|is_small|is_in_run|in_run|FORM_[A-Z_]+|(packed|small|run|runs)_[a-z_]+|key_(part|fields|loosen|shape))\b'
 hidden "$forms|struct (part|run) |(key|handle)(->|\.)(parts|loose|verdict|string|expiry|form)\b" 'values/|storage/' \
     "only storage knows forms" || exit 1
-hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging/merging_read|replication/(answer_|fine_sums|last_deletes|lean|refill|remainders|units\.h)|cache/(candidates|copied|dots|evict|lacked|oldest|spill|uses)' \
+hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging/merging_read|replication/(answer_|fine_sums|last_deletes|lean|refill|remainders|units\.h)|eviction/|ssd/|invalidation/copied' \
     "only storage, answers and eviction know ghosts" || exit 1
 
 ! grep -rnE --include='*.[ch]' 'pthread_(mutex|rwlock|spin)_init|PTHREAD_[A-Z_]*(MUTEX|RWLOCK)_INITIALIZER' core lattice gossip persist net |
@@ -107,7 +113,13 @@ hidden '(->|\.)ghosts\.|\bghosts?_[a-z_]+\(|struct ghost\b' 'storage/|merging/me
 
 # shellcheck disable=SC2046 # no source has a space in its name
 rooms | awk '
-function folder(path) { sub("/[^/]*$", "", path); return path ~ "^net/routing/" ? "net/routing" : path }
+function folder(path) {
+    sub("/[^/]*$", "", path)
+    if (path ~ "^lattice/(eviction|expiry|invalidation|ssd|transfer/tombstones)$") return "lattice/cache"
+    if (path == "gossip/eviction") return "gossip/replication"
+    if (path == "gossip/fetch") return "gossip/services"
+    return path ~ "^net/routing/" ? "net/routing" : path
+}
 function fail(text) { print text; bad = 1 }
 function allowed(room, header,    count, uses, i, other) {
     other = folder(header)

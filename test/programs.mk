@@ -26,7 +26,7 @@ FUZZ_BINARIES := $(patsubst %,$(FUZZ)/%,$(FUZZ_TARGETS))
 
 # The node again, built to count its steps (test/costs/README.md). Without optimising, it builds in a fraction of the time.
 COUNTED := $(BUILD)/counted
-COUNTED_FILES := $(filter-out persist/% gossip/members/% core/config% $(addsuffix /%,$(addprefix net/,http import script tls users)),$(SANS_IO))
+COUNTED_FILES := $(filter-out persist/% gossip/members/% core/config% $(addsuffix /%,$(addprefix net/,frontend/http frontend/tls tools/import script users)),$(SANS_IO))
 COUNTED_CALLS := memcpy memmove memset memcmp memchr calloc shard_lock shard_try_lock shard_try_lock_first shard_lock_until shard_unlock
 
 # A store on the command line, for the integration tests.

@@ -28,7 +28,7 @@ void rdb_form_for_valkey(struct rdb_form *form);
 void rdb_form_with_active_times(struct rdb_form *form); /* adds the active times of a stream's consumers, as in Redis 7.2 */
 void rdb_put_value(struct buf *out, const struct rdb_key *k, const struct rdb_form *form);
 
-/* The two parts of a stream's value. net/commands/rdb, which reads them, has their grammar. */
+/* The two parts of a stream's value. rdb_stream.c, which reads them, has their grammar. */
 void rdb_put_entries(struct buf *out, const struct rdb_key *k);
 void rdb_put_groups(struct buf *out, const struct rdb_key *k, bool with_active_times);
 /* The position of a consumer group as one id, without dots. It needs no fini. */

@@ -250,7 +250,7 @@ def test_metrics_are_those_of_info_and_those_that_dashboard_and_alerts_use(tmp_p
             assert any(f"anneal_{stem}{unit}{end}" in types for unit in ("", "_seconds", "_bytes")), name
         assert values["anneal_db_keys", '{db="0"}'] == 1
         for file in "grafana.json", "alerts.yml":
-            with open(os.path.join(ROOT, "net", "http", file)) as f:
+            with open(os.path.join(ROOT, "net", "frontend", "http", file)) as f:
                 used = set(re.findall(r"\banneal_\w+", f.read()))
             known = set(types) | {name for name, _ in values}
             assert used and used <= known, f"{file} uses metrics that do not exist: {used - known}"

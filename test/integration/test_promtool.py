@@ -14,7 +14,7 @@ from servers import ROOT, connected
 from test_http import ONE_GROUP, Web, WebLeaf, get, metrics, with_ssd
 
 pytestmark = pytest.mark.long
-ALERTS = os.path.join(ROOT, "net", "http", "alerts.yml")
+ALERTS = os.path.join(ROOT, "net", "frontend", "http", "alerts.yml")
 
 
 @pytest.fixture(scope="module")
@@ -64,7 +64,7 @@ def test_rules_pass(promtool):
 
 
 def test_the_queries_of_the_dashboard_pass(promtool, tmp_path):
-    panels = json.loads(pathlib.Path(ROOT, "net", "http", "grafana.json").read_text())["panels"]
+    panels = json.loads(pathlib.Path(ROOT, "net", "frontend", "http", "grafana.json").read_text())["panels"]
     queries = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel.get("targets", [])]
     rules = [{"record": f"query{n}", "expr": query} for n, query in enumerate(queries)]
     (tmp_path / "rules.yml").write_text(json.dumps({"groups": [{"name": "dashboard", "rules": rules}]}))

@@ -8,7 +8,7 @@ import sys
 import threading
 import time
 
-FILES = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "net", "http")
+FILES = os.path.join(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))), "net", "frontend", "http")
 PLACES = ["eu-west", "eu-north", "us-east", "us-west", "asia-south", "asia-east", "africa", "oceania", "south-america", "canada"]
 
 
