@@ -16,7 +16,7 @@
 #include "sim/groups/groups.h"
 #include "sim/judges/decided.h"
 #include "sim/judges/far_values.h"
-#include "sim/judges/fitting.h"
+#include "sim/judges/reply_limit.h"
 #include "sim/judges/drills.h"
 #include "sim/judges/resets.h"
 #include "sim/judges/returns.h"

@@ -40,7 +40,7 @@ persist/inspect: core lattice/ persist/
 
 net/options: core lattice/values persist/store
 net/reply: core
-net/node/tier: core lattice/ gossip/ persist/ net/node/node.h net/node/room_loading.h
+net/node/tier: core lattice/ gossip/ persist/ net/node/node.h net/node/load_limit.h
 net/node: core lattice/ gossip/ persist/ net/node/tier net/options
 net/dial: core
 net/users: core

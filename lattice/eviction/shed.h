@@ -1,4 +1,4 @@
-/* Eviction while a shard is loading (net/node/room_loading.h). Hold the shard's lock for every call. */
+/* Eviction while a shard is loading (net/node/load_limit.h). Hold the shard's lock for every call. */
 #ifndef ANNEAL_LATTICE_EVICTION_SHED_H
 #define ANNEAL_LATTICE_EVICTION_SHED_H
 

@@ -6,7 +6,7 @@
 #include "core/locks.h"
 #include "core/log.h"
 #include "net/clients/session.h"
-#include "net/node/stamps.h"
+#include "net/node/cluster_facts.h"
 #include "net/options/options.h"
 #include "net/routing/routing.h"
 #include "net/users/versions.h"

@@ -1,5 +1,5 @@
 /* The total memory of a node's clients, which maxmemory-clients limits. Connections count their buffers here (net/frontend/server/server.h),
- * commands a long reply while they make it (net/engine/fitting.h), and publishers their messages. Starts as {0}. Any thread. */
+ * commands a long reply while they make it (net/engine/reply_limit.h), and publishers their messages. Starts as {0}. Any thread. */
 #ifndef ANNEAL_NET_CLIENTS_QUOTA_H
 #define ANNEAL_NET_CLIENTS_QUOTA_H
 

@@ -5,7 +5,7 @@
 #include "net/decided/destination.h"
 #include "net/decided/leadership.h"
 #include "net/node/defrag.h"
-#include "net/routing/serving/share.h"
+#include "net/routing/serving/served_sessions.h"
 
 #define FOLLOW_MS 20
 #define SUMMARY_MS 100

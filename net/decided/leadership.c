@@ -6,7 +6,7 @@
 #include "net/decided/backup.h"
 #include "net/decided/rule_change/coordinator.h"
 #include "net/decided/capacity.h"
-#include "net/routing/serving/share.h"
+#include "net/routing/serving/served_sessions.h"
 
 #define CHORES_MS 50
 #define MARK_MS 250   /* heartbeat interval */

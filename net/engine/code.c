@@ -1,7 +1,7 @@
 #include "net/engine/code.h"
 
 #include "lattice/access/loans.h"
-#include "net/node/stamps.h"
+#include "net/node/cluster_facts.h"
 #include "net/routing/routing.h"
 
 struct access {

@@ -12,7 +12,7 @@
 #include "lattice/values/score.h"
 #include "net/clients/session.h"
 #include "net/engine/audit.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/invalidating.h"
 #include "net/engine/renames.h"
 #include "net/options/options.h"

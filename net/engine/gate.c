@@ -15,7 +15,7 @@
 #include "net/clients/tracking.h"
 #include "net/engine/ask.h"
 #include "net/engine/on_leaf.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/holding.h"
 #include "net/engine/idle.h"
 #include "net/engine/invalidating.h"

@@ -6,7 +6,7 @@
 #include "lattice/operations/consumers.h"
 #include "lattice/values/score.h"
 #include "net/clients/wait.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 
 bool dump_value(const struct rdb_key *key, enum dump_reader reader, struct buf *out) {
     struct rdb_form form;

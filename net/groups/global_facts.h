@@ -1,4 +1,4 @@
-/* All facts that groups have in common: those of stamps.h, and the purges (lattice/invalidation/purges.h). The name of a purge is 'p' and its
+/* All facts that groups have in common: those of cluster_facts.h, and the purges (lattice/invalidation/purges.h). The name of a purge is 'p' and its
  * field, so 'p' alone is their floor.
  *
  * Facts are spread over **buckets**, each with a sum of their hashes. Two nodes find what differs by comparing the sums.
@@ -8,7 +8,7 @@
 #ifndef ANNEAL_NET_GROUPS_GLOBAL_FACTS_H
 #define ANNEAL_NET_GROUPS_GLOBAL_FACTS_H
 
-#include "net/node/stamps.h"
+#include "net/node/cluster_facts.h"
 
 /* Bucket 0 holds the order of databases. Purges come last, since a new node needs its users first. */
 #define FACTS_BOOK_BUCKETS 256U

@@ -238,7 +238,7 @@ static void send_news(struct global_state *c) {
 /* --------------------------------------------------------------------- sums */
 
 /* node->code.changes counts the writes to all keys of its shard, so the sums are recomputed at a limited rate. An empty group gets no mark
- * (stamps.h), since a dump.rdb is loaded only into a group without writes. */
+ * (cluster_facts.h), since a dump.rdb is loaded only into a group without writes. */
 static bool sum_books(struct global_state *c, bool at_once) {
     uint64_t changes = atomic_load(&c->node->code.changes) + 1;
     bool is_due = changes != c->summed_changes && (at_once || c->now_us >= c->sums_due_us);

@@ -1,5 +1,5 @@
 /* Spreads the sessions of other nodes over the client threads. Each thread has a runner, with a share of each downstream
- * (net/routing/serving/share.h). A session stays with the runner that its number selects, so a client's requests keep their order.
+ * (net/routing/serving/served_sessions.h). A session stays with the runner that its number selects, so a client's requests keep their order.
  *
  *     peer --> owner --runners_pass--> queue --runners_run--> share's `out` --runners_collect--> owner --> peer
  *
@@ -7,7 +7,7 @@
 #ifndef ANNEAL_NET_GROUPS_RUNNERS_H
 #define ANNEAL_NET_GROUPS_RUNNERS_H
 
-#include "net/routing/serving/share.h"
+#include "net/routing/serving/served_sessions.h"
 
 struct runners *runners_new(struct host *host, const struct thread_port *threads, unsigned count);
 void runners_free(struct runners *all);             /* when their threads have ended; ends all shares */

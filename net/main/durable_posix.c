@@ -6,7 +6,7 @@
 #include "core/minmax.h"
 #include "core/thread_posix.h"
 #include "net/main/archiver_posix.h"
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "net/options/options.h"
 #include "net/node/dropped_data.h"
 #include "net/main/site_posix.h"

@@ -15,7 +15,7 @@
 #include "lattice/replication/conflicts.h"
 #include "net/node/invalidations.h"
 #include "net/node/mesh.h"
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "net/node/dropped_data.h"
 #include "net/node/tier/tier.h"
 #include "persist/archive/archive.h"

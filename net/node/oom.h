@@ -22,7 +22,7 @@ struct oom {
     uint64_t floor_bytes; /* tests lower it */
     _Atomic int64_t patience_us;
     atomic_bool deletes;          /* evict-everywhere */
-    atomic_bool sheds;            /* evict-everywhere was not explicitly set to no (room_loading.h) */
+    atomic_bool sheds;            /* evict-everywhere was not explicitly set to no (load_limit.h) */
     atomic_bool has_unconfirmed;  /* the last search after the patience has found own values that wait for a peer */
     atomic_bool is_crowded;       /* see oom_is_crowded */
     _Atomic uint64_t residue;     /* the last estimate of oom_watch_residue */

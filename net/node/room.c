@@ -8,7 +8,7 @@
 #include "net/node/defrag.h"
 #include "net/node/node.h"
 #include "net/node/reclaim.h"
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "net/node/tier/tier.h"
 #include "gossip/services/trips.h"
 #include "persist/archive/archive.h"
@@ -642,7 +642,7 @@ bool room_make(struct node *node) {
     if (most) mem_share_arena();
     if (most) defrag_keep_up(node->defrag);
     if (!most || node_mem_about(node) <= most) return !most || note_room(&node->room);
-    if (atomic_load(&node->room.replays)) return true; /* a delete would take only the writes that are loaded so far; room_loading.c makes room */
+    if (atomic_load(&node->room.replays)) return true; /* a delete would take only the writes that are loaded so far; load_limit.c makes room */
     uint32_t policy = atomic_load_explicit(&node->room.policy, memory_order_relaxed);
     bool fits = fit_data(node, most, policy);
     return (policy == ROOM_NOEVICTION || oom_limit_resets(node, most)) && fits && !atomic_load(&node->room.oversized.staying_bytes);

@@ -25,7 +25,7 @@
 #include "core/sorted.h"
 #include "lattice/eviction/heat.h"
 #include "lattice/shard.h"
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "net/node/oom.h"
 #include "persist/replay.h"
 
@@ -66,7 +66,7 @@ struct room {
     atomic_bool stays_empty;  /* no value is fetched without a client, for tests */
     int64_t warned_us;        /* see room_warns */
     bool all_sizes;           /* also evicts keys that take less memory than their ghosts, for tests */
-    uint64_t loading_spare;   /* so much beyond maxmemory may be loaded (room_loading.h). The simulator lowers it */
+    uint64_t loading_spare;   /* so much beyond maxmemory may be loaded (load_limit.h). The simulator lowers it */
     _Atomic uint32_t coldest; /* the shard that has had the coldest keys lately */
     atomic_uint usual_idleness; /* of the keys that went lately: a moving mean */
     LINE_GAP(before_heat);

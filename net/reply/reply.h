@@ -23,7 +23,7 @@
 void resp_speak(bool resp3);
 
 /* Limits one buffer of this thread. Once `grow` has refused, the functions below may leave out anything, so the reply must be replaced.
- * Its first RESP_SHORT_BYTES always fit. engine/fitting.h uses this. */
+ * Its first RESP_SHORT_BYTES always fit. engine/reply_limit.h uses this. */
 struct resp_guard {
     struct buf *out; /* NULL: none is limited */
     size_t start;    /* of the reply */

@@ -22,7 +22,7 @@ void routing_report_cross_slot(const struct host *h, struct buf *out); /* see cr
 bool routing_has_all_keys(const struct host *h);
 bool routing_may_forward(const struct host *h, unsigned database, struct bytes key);
 bool routing_shows(const struct host *h, struct bytes stored_name); /* false for a copy that a key transfer has made or left */
-/* Sends changed scripts, users or purges (net/node/stamps.h) to the destinations that keep their own, and frees `news`. `h` may be NULL. */
+/* Sends changed scripts, users or purges (net/node/cluster_facts.h) to the destinations that keep their own, and frees `news`. `h` may be NULL. */
 void routing_broadcast(struct host *h, struct buf *news);
 /* Sends a message of PUBLISH to the other nodes, behind the writes before it. `by` is NULL if a reply has brought it.
  * `is_nested`: a transaction or script of `by` publishes, so the message leaves at routing_end_command. */

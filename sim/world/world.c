@@ -7,7 +7,7 @@
 
 #include "net/clients/events.h"
 #include "net/clients/tracking.h"
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "net/node/mesh.h"
 #include "net/node/tier/tier.h"
 #include "net/routing/locating/locate.h"

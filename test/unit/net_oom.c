@@ -2,7 +2,7 @@
 #define _GNU_SOURCE
 #include "test/unit/net_home.h"
 
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 
 #define MOST 400000
 #define NEAR (MOST + MOST / 3) /* so small a node has a slack of an eighth, for resets and for other bookkeeping */

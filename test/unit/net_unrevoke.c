@@ -1,7 +1,7 @@
 /* Each application has room of its own for revocations, and an administrator lists and ends them. */
 #define _GNU_SOURCE
 #include "lattice/invalidation/revoked.h"
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "test/unit/net_home.h"
 #include "test/unit/net_tell.h"
 

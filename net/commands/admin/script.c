@@ -11,7 +11,7 @@
 #include "net/commands/admin/dry_run.h"
 #include "net/engine/code.h"
 #include "net/engine/dependencies.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/gate.h"
 #include "net/engine/holding.h"
 #include "net/engine/permit.h"

@@ -69,7 +69,7 @@ struct execution {
     struct buf *out;
     size_t start;  /* where the replies begin in `out` */
     bool too_long; /* the replies exceed client-output-buffer-limit, */
-    bool lacks_room; /* or maxmemory-clients (fitting.h) */
+    bool lacks_room; /* or maxmemory-clients (reply_limit.h) */
 };
 
 static struct call call_for(const struct call *exec, const struct command *command, const struct bytes *argv, size_t argc) {

@@ -4,7 +4,7 @@
  * member up in the others. */
 #include <math.h>
 
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/commands/types/members.h"
 
 enum algebra { UNION, INTER, DIFF };

@@ -1,7 +1,7 @@
 /* DUMP and RESTORE: values as bytes, to move them to another server and back (rdb.h). */
 #include "net/clients/session.h"
 #include "net/engine/final.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/rdb_values.h"
 
 #define SIZE_SAMPLES 16U

@@ -9,7 +9,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/zset.h"
 

@@ -5,7 +5,7 @@
 #include "net/engine/slices.h"
 #include "net/commands/types/flush.h"
 #include "net/tools/doctor/signs.h"
-#include "net/node/stamps.h"
+#include "net/node/cluster_facts.h"
 
 static void cmd_del(struct call *call) {
     uint64_t removed, pending_bytes = 0;

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "lattice/values/score.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 
 void members_fini(struct members *m) {
     mem_free(m->at);

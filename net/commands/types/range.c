@@ -1,6 +1,6 @@
 /* Parts of strings: GETRANGE, SETRANGE, LCS. */
 
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/command.h"
 
 /* Turns the start and end of a command into offsets. Negative ones count from the end, and both are included. Returns false for an

@@ -10,7 +10,7 @@
 #include "net/routing/routing.h"
 #include "net/clients/session.h"
 #include "net/engine/command.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/commands/types/scan_evicted.h"
 #include "core/glob.h"
 #include "core/minmax.h"

@@ -10,7 +10,7 @@
 
 #include "net/clients/names.h"
 #include "net/engine/permit.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/command.h"
 #include "net/engine/slices.h"
 

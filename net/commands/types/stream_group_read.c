@@ -10,7 +10,7 @@
 
 #include "lattice/cache/unread.h"
 #include "net/clients/waiters.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/commands/types/stream_group.h"
 #include "net/commands/types/take.h"
 #include "net/tools/doctor/signs.h"

@@ -8,7 +8,7 @@
 
 #include "lattice/values/score.h"
 #include "net/engine/command.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/slices.h"
 #include "net/commands/types/members.h"
 #include "net/commands/types/take.h"

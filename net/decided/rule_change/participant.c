@@ -9,7 +9,7 @@
 #include "net/decided/destination.h"
 #include "net/decided/rule_change/keys.h"
 #include "net/node/record_file.h"
-#include "net/node/stamps.h"
+#include "net/node/cluster_facts.h"
 #include "net/options/options.h"
 #include "net/routing/invalidation/copy_index.h"
 #include "net/routing/invalidation/expiry_events.h"

@@ -13,7 +13,7 @@
 #include "core/minmax.h"
 #include "core/text.h"
 #include "core/xxh3.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/options/options.h"
 #include "net/frontend/rest/commands.h"
 #include "net/frontend/rest/response.h"
@@ -387,7 +387,7 @@ static void refuse_unfinished(struct client *c, struct buf *out) {
 }
 
 static void respond(struct client *c, struct buf *out) {
-    static const struct command conversion = {.name = "conversion"}; /* fitting.h limits the output of a call */
+    static const struct command conversion = {.name = "conversion"}; /* reply_limit.h limits the output of a call */
     struct rest_head head = head_of(c, 200);
     struct bytes replies = buf_bytes(&c->replies);
     struct buf sync_token = {0};

@@ -5,7 +5,7 @@
 
 #include "core/text.h"
 #include "net/clients/session.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/renames.h"
 #include "net/engine/traits.h"
 #include "net/leaf/blocking.h"

@@ -1,7 +1,7 @@
 /* Runs the reads of clients on copies. */
 #include "lattice/access/readers.h"
 #include "net/clients/session.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/gate.h"
 #include "net/engine/on_leaf.h"
 #include "net/engine/permit.h"

@@ -1,5 +1,5 @@
 /* Keeps the SSD consistent with the write-ahead log, checkpoints and the object store. */
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 #include "net/node/tier/state.h"
 #include "persist/archive/archive.h"
 

@@ -6,7 +6,7 @@
 #include "lattice/replication/reserved.h"
 #include "net/clients/events.h"
 #include "net/engine/final.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/touching.h"
 #include "net/routing/forwarding/forward.h"
 #include "net/routing/transfer/key_hold.h"

@@ -1,5 +1,5 @@
 /* A **downstream** is a node that forwards requests here, on one stream (forwarding/protocol.h). This file reads the items that concern the
- * whole stream, and passes those of each session on to a share (share.h).
+ * whole stream, and passes those of each session on to a share (served_sessions.h).
  *
  * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/decided/leadership.c), or the serving code of a node in a
  * group (net/groups/serving.h). Threads: one at a time, unless a field says otherwise. */

@@ -4,7 +4,7 @@
 #define ANNEAL_NET_ROUTING_SERVING_NODE_SESSION_H
 
 #include "net/routing/serving/node_request.h"
-#include "net/routing/serving/share.h"
+#include "net/routing/serving/served_sessions.h"
 
 /* In a group, a request that lists so many bytes of read keys invalidates all of its node's copies instead of listing more. */
 #define TRACKED_READS_BYTES_MAX (8U << 20)
@@ -19,7 +19,7 @@ struct node_session {
     struct buf user, rules;         /* an empty name means full rights */
     uint64_t watches;               /* WATCH commands in force */
     uint64_t relayed;               /* session_routing.numbers when the current request began */
-    /* share.c sets the rest. */
+    /* served_sessions.c sets the rest. */
     uint64_t message; /* the one that brought the current batch */
     struct long_reply long_reply;
     struct buf long_request; /* the pieces that have come */

@@ -3,7 +3,7 @@
 #include <assert.h>
 
 #include "core/minmax.h"
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 #include "net/engine/rdb_values.h"
 
 /* ------------------------------------------------------------------ reading */

@@ -22,8 +22,8 @@
  * **settled** by writing it again.
  *
  * Threads: each function needs the lock of the shard that it names. `news` gets the facts to send to other groups. */
-#ifndef ANNEAL_NET_NODE_STAMPS_H
-#define ANNEAL_NET_NODE_STAMPS_H
+#ifndef ANNEAL_NET_NODE_CLUSTER_FACTS_H
+#define ANNEAL_NET_NODE_CLUSTER_FACTS_H
 
 #include "core/pack.h"
 #include "net/node/node.h"

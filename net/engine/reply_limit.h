@@ -2,8 +2,8 @@
  *
  * The reply's buffer asks before it grows (struct resp_guard), so handlers need not know. A command whose reply does not fit still runs to
  * its end, and the reply is then replaced by an error. If it has written, the error says so, and the connection closes. */
-#ifndef ANNEAL_NET_ENGINE_FITTING_H
-#define ANNEAL_NET_ENGINE_FITTING_H
+#ifndef ANNEAL_NET_ENGINE_REPLY_LIMIT_H
+#define ANNEAL_NET_ENGINE_REPLY_LIMIT_H
 
 #include "net/engine/command.h"
 

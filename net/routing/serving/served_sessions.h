@@ -2,8 +2,8 @@
  * has one share of each downstream, and a node in a group has one for each client thread. The owner collects the replies from `out`.
  *
  * Threads: the runner's. */
-#ifndef ANNEAL_NET_ROUTING_SERVING_SHARE_H
-#define ANNEAL_NET_ROUTING_SERVING_SHARE_H
+#ifndef ANNEAL_NET_ROUTING_SERVING_SERVED_SESSIONS_H
+#define ANNEAL_NET_ROUTING_SERVING_SERVED_SESSIONS_H
 
 #include "core/table.h"
 #include "net/routing/forwarding/pieces.h"

@@ -1,4 +1,4 @@
-#include "net/engine/fitting.h"
+#include "net/engine/reply_limit.h"
 
 #include "core/minmax.h"
 #include "net/engine/holding.h"

@@ -1,4 +1,4 @@
-#include "net/routing/serving/share.h"
+#include "net/routing/serving/served_sessions.h"
 
 #include "core/minmax.h"
 #include "net/routing/serving/node_session.h"

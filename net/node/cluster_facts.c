@@ -1,4 +1,4 @@
-#include "net/node/stamps.h"
+#include "net/node/cluster_facts.h"
 
 #include "core/big_endian.h"
 #include "core/hlc.h"

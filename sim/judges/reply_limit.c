@@ -4,7 +4,7 @@
  * - A stray in a sound network is refused, for the right reason, and no node resyncs because of it.
  * - A node that is only cut off or slow is not declared gone before gone_ms.
  * - A node without a disk that is killed and replaced is soon no member any more. */
-#include "sim/judges/fitting.h"
+#include "sim/judges/reply_limit.h"
 
 #define STRAY_US INT64_C(40000000)
 #define LOADED_US INT64_C(5000000) /* a node that has loaded dials its peers by then */

@@ -3,7 +3,7 @@
  *
  *   from the store   all, since the store keeps them
  *   from the disk    the writes of other nodes first, then the node's own, oldest first. Only the newest may be on no other node */
-#include "net/node/room_loading.h"
+#include "net/node/load_limit.h"
 
 #include <inttypes.h>
 

@@ -1,8 +1,8 @@
 /* Keeps a node within its limit while it reads its disk or the object store, and ends that load.
  *
  * Threads: any, with no shard locked. */
-#ifndef ANNEAL_NET_NODE_ROOM_LOADING_H
-#define ANNEAL_NET_NODE_ROOM_LOADING_H
+#ifndef ANNEAL_NET_NODE_LOAD_LIMIT_H
+#define ANNEAL_NET_NODE_LOAD_LIMIT_H
 
 #include "persist/disk/keeper.h"
 
