@@ -31,8 +31,8 @@ RANK(LOCK_GOSSIP)      /* gossip/gossip.c */
 RANK(LOCK_DECIDED_NODE)       /* net/node/node.c */
 RANK(LOCK_EVENTS_SWITCHING)   /* net/clients/events.c */
 RANK(LOCK_TRACKING_SWITCHING) /* net/clients/tracking.c */
-RANK(LOCK_ROOM_LOADING)       /* net/node/load_limit.c */
-RANK(LOCK_ROOM_SHEDDING)      /* net/node/load_limit.c */
+RANK(LOCK_LOAD_LIMIT)         /* net/node/load_limit.c */
+RANK(LOCK_LOAD_SHEDDING)      /* net/node/load_limit.c */
 RANK(LOCK_DEFRAG)             /* net/node/defrag.c */
 RANK(LOCK_DROPPED_DATA_DIR)   /* net/node/dropped_data.c */
 

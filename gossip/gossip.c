@@ -40,7 +40,7 @@ static void equip_member(struct gossip *g, struct member *m) {
 static const struct listeners listeners = {
     .member = {[MEMBER_BEGINS] = {equip_member},
                [MEMBER_COMES] = {digests_begin, pulls_begin},
-               [MEMBER_LINKED] = {digests_linked, pulls_linked, room_linked, wants_drop, asks_unlinked},
+               [MEMBER_LINKED] = {digests_linked, pulls_linked, maxmemory_linked, wants_drop, asks_unlinked},
                [MEMBER_HAS_ROOM] = {requests_serve, wants_serve},
                [MEMBER_CUT_OFF] = {pulls_forget, wants_drop, asks_unlinked},
                [MEMBER_GOES] = {post_gaps_give_up, views_end, tokens_end, points_end, behind_end, pulls_end, receipts_end, holdings_end, digests_end},
@@ -277,7 +277,7 @@ static int64_t do_what_is_due(struct gossip *g, enum gossip_event_kind event) {
 /* A pause is like a cut: a node that is short of memory goes on with all that needs no peer. Its peers pull the writes later. */
 static int64_t while_paused(struct gossip *g) {
     int64_t next = g->now.mono_us + PAUSED_MS * MS;
-    if (room_of_self(g) == UINT64_MAX && !atomic_load(&g->replication->stable.press)) return next;
+    if (own_maxmemory(g) == UINT64_MAX && !atomic_load(&g->replication->stable.press)) return next;
     publish_hold_nothing(g);
     publish_dirty(g);
     stable_tick(g);

@@ -78,7 +78,7 @@ GATE = [
             differential("import", 6000, " 7.0"),
             ("manual, links and options", f"{PYTEST} test/manual -k 'not commands_print and not page_that_is_wrong'"),
             ("statistics of the benchmarks", f"{PYTEST} test/bench"),
-            ("the last release", f"{MAKE} test-last-release"),
+            ("the last release", f"{MAKE} releases NO_KEPT=1"),
             ("S3", f"{PYTEST} -n 3 --dist loadfile -m 's3 and {IN_GATE}' test/integration"),
             sanitizer_build("address", "anneal-sim"),
             sanitizer_run("address"),
@@ -102,7 +102,6 @@ REST = [
     differential("newer", 50000),  # installs servers for the next part, too
     differential("import", 20000, " 6.2 7.4 8 valkey"),
     ("integration, rest", f"{PYTEST} -n {CORES} --dist loadfile -m 'conda or hunt' test/integration"),
-    ("earlier releases", f"{MAKE} releases"),
     ("manual", f"{MAKE} test-manual"),
     ("SeaweedFS", f"{MAKE} test-stores"),
     ("lives", f"{PYTHON} test/lives/run.py --seeds 6 --jobs {3 if SAN or CORES < 4 else 6}"),  # their relays need the CPU

@@ -143,16 +143,11 @@ differential: all ## compare the replies to random commands with those of Redis 
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_users.py $(or $(USERS),10000) $(SEED)
 	@BUILD=$(BUILD) $(PYTHON) -B test/integration/differential_import.py $(or $(IMPORT),40000) $(SEED)
 
-RELEASES := c0ae976 b70f733 f74675ce 64a174d5 ce438d6e b61b7eda
-releases: deps ## earlier releases, built from the git history, beside today's program: upgrades, and the way back
-	@$(MAKE) --no-print-directory -j$(JOBS) programs release-builds
-	@$(PYTEST) -n 6 test/releases
+LAST_RELEASE := b61b7eda
+releases: deps ## the last release, built from the git history, beside today's program: upgrades and the way back; the kept data of all releases
+	@$(MAKE) --no-print-directory -j$(JOBS) programs $(WRONG_CLOCK) build/releases/$(LAST_RELEASE)/anneal-server
+	@$(PYTEST) -n 6 test/releases $(if $(NO_KEPT),,test/integration/test_kept*.py)
 
-test-last-release: deps ## the part of make releases that needs only the release before this one
-	@$(MAKE) --no-print-directory -j$(JOBS) programs build/releases/$(lastword $(RELEASES))/anneal-server
-	@LAST_RELEASE_ONLY=1 $(PYTEST) -n 6 -m 'not older' test/releases
-
-release-builds: $(RELEASES:%=build/releases/%/anneal-server)
 build/releases/%/anneal-server:
 	@sh test/deps/release.sh $*
 
@@ -222,12 +217,7 @@ faults: deps ## plant random mistakes, and list those that no test notices; N=10
 mutants-quick: deps ## try all mistakes of some files with the quickest tests, and show the lines that need more; ONLY=lattice/expiry/due.c WITH=test,... EFFORT=seconds
 	@$(PYTHON) -B test/faults/sieve.py $(if $(WITH),--tests $(WITH)) $(if $(EFFORT),--effort $(EFFORT)) $(subst $(comma), ,$(ONLY))
 
-##@ Other names
-lives: test-scenarios ## make test-scenarios
-shake: test-races ## make test-races
-sieve: mutants-quick ## make mutants-quick
-
-.PHONY: test-scenarios test-races mutants-quick test-last-release
+.PHONY: test-scenarios test-races mutants-quick
 .PHONY: quick-programs test test-gate test-all hunt lint lint-workflow format all deps quick-deps test-deps unit unit-long unit-pure unit-other test-costs sim \
-    sim-groups sim-same maelstrom contention lives stress applications session-deps cache-deps differential releases release-builds shake test-stores \
-    test-page test-manual test-deb test-package test-kubernetes test-arm64 fuzz fuzz-save fuzz-deps fuzz-build mutants faults sieve
+    sim-groups sim-same maelstrom contention stress applications session-deps cache-deps differential releases test-stores \
+    test-page test-manual test-deb test-package test-kubernetes test-arm64 fuzz fuzz-save fuzz-deps fuzz-build mutants faults

@@ -1,5 +1,5 @@
 /* Tells the shards which values other nodes have, so that this node may evict them (lattice/storage/ghosts.h). gossip/MESSAGES.md has the
- * fields of ROOM, by which nodes tell their maxmemory.
+ * fields of MAXMEMORY, by which nodes tell their maxmemory.
  *
  * If two nodes each relied on the other, both could drop a value. So nodes have an order: a node with a higher maxmemory comes before one
  * with a lower one. A node drops values that a node before it has applied. Only the largest nodes drop what any other has applied,
@@ -10,7 +10,7 @@
  *
  * A node that got ghosts from others, and not the values yet, says so in its digests (LACKS_VALUES). The others then keep their values,
  * until it has asked them for all that it lacks (fetch/fill.c). Its digests have the number of that **pass** while it learns no new
- * ghosts, and its ROOM has the same number for each member that it has asked.
+ * ghosts, and its MAXMEMORY has the same number for each member that it has asked.
  *
  * Between regions new ghosts may come all the time, so passes do not count there.
  * This node asks members with ghosts which values they have had (holdings.c). */
@@ -71,7 +71,7 @@ unsigned gossip_company_traits(const struct gossip *g) {
 }
 
 bool gossip_reaches_larger(const struct gossip *g) {
-    return atomic_load_explicit(&g->replication->elsewhere.reaches_larger, memory_order_relaxed) && room_of_self(g) != NO_LIMIT;
+    return atomic_load_explicit(&g->replication->elsewhere.reaches_larger, memory_order_relaxed) && own_maxmemory(g) != NO_LIMIT;
 }
 
 uint32_t gossip_small_neighbours(const struct gossip *g) { return atomic_load(&g->replication->elsewhere.small_neighbours); }
@@ -84,19 +84,19 @@ void gossip_needs_holder(struct gossip *g, int64_t now_us) {
 
 /* ----------------------------------------------------------------- the members */
 
-uint64_t room_of_self(const struct gossip *g) {
+uint64_t own_maxmemory(const struct gossip *g) {
     uint64_t bytes = atomic_load_explicit(&g->replication->elsewhere.room_bytes, memory_order_relaxed);
     return bytes ? bytes : NO_LIMIT;
 }
 
-uint64_t room_of(const struct member *m) { return m->replication->room.known ? m->replication->room.bytes : NO_LIMIT; }
+uint64_t maxmemory_of(const struct member *m) { return m->replication->room.known ? m->replication->room.bytes : NO_LIMIT; }
 
 bool member_may_hold(const struct member *m) { return member_counts(m) && !m->replaced; }
 
 /* True if an unlimited member may return. Small nodes must not act as the largest then, or they would delete the keys that it brings
  * back. */
 static bool may_return_with_all(const struct member *m) {
-    return m->grace.runs && !m->replaced && m->replication->room.known && room_of(m) == NO_LIMIT;
+    return m->grace.runs && !m->replaced && m->replication->room.known && maxmemory_of(m) == NO_LIMIT;
 }
 
 /* A newly found member has had no time to send anything. */
@@ -107,15 +107,15 @@ bool member_is_away(const struct gossip *g, const struct member *m) {
 
 bool all_evict(const struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count; i++)
-        if (member_may_hold(g->known[i]) && room_of(g->known[i]) == NO_LIMIT) return false;
-    return room_of_self(g) != NO_LIMIT;
+        if (member_may_hold(g->known[i]) && maxmemory_of(g->known[i]) == NO_LIMIT) return false;
+    return own_maxmemory(g) != NO_LIMIT;
 }
 
 /* True if the member ranks before this node. An unlimited member always does, since it relies on no other. Where all nodes evict, a larger
  * one does even if this node was once unlimited. */
 static bool comes_before(const struct gossip *g, const struct member *m) {
     uint64_t ours = atomic_load(&g->replication->elsewhere.most_bytes);
-    if (room_of(m) == NO_LIMIT || (gossip_company_traits(g) & COMPANY_ALL_EVICT && room_of(m) > room_of_self(g))) return true;
+    if (maxmemory_of(m) == NO_LIMIT || (gossip_company_traits(g) & COMPANY_ALL_EVICT && maxmemory_of(m) > own_maxmemory(g))) return true;
     return m->replication->room.bytes != ours ? m->replication->room.bytes > ours : m->id.node < g->config.self.node;
 }
 
@@ -132,18 +132,18 @@ static bool has_values(const struct gossip *g, const struct member *m) {
  * member of its own size does not count, or that member alone could delete counters, and might not be full yet. */
 static bool is_relied_on(const struct gossip *g, const struct member *m) {
     bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
-    if (has_larger && room_of(m) <= room_of_self(g)) return false;
+    if (has_larger && maxmemory_of(m) <= own_maxmemory(g)) return false;
     /* A member may have got its first limit together with this node, and rely on this one. */
-    if (room_of(m) == NO_LIMIT && !m->replication->room.is_current && !member_is_away(g, m)) return false;
+    if (maxmemory_of(m) == NO_LIMIT && !m->replication->room.is_current && !member_is_away(g, m)) return false;
     return member_may_hold(m) && m->replication->room.known && has_values(g, m) &&
            (gossip_company(g) == COMPANY_LARGEST || comes_before(g, m));
 }
 
-bool elsewhere_counts(const struct gossip *g, const struct member *m) { return room_of_self(g) != NO_LIMIT && is_relied_on(g, m); }
+bool elsewhere_counts(const struct gossip *g, const struct member *m) { return own_maxmemory(g) != NO_LIMIT && is_relied_on(g, m); }
 
 bool elsewhere_awaits(const struct gossip *g, const struct member *m) {
     const struct elsewhere *e = &g->replication->elsewhere;
-    return g->now.mono_us < atomic_load(&e->needs_holder_us) && room_of(m) >= e->largest_reached;
+    return g->now.mono_us < atomic_load(&e->needs_holder_us) && maxmemory_of(m) >= e->largest_reached;
 }
 
 /* A node that reaches no larger one deletes what it cannot evict. So it does not wait for write-ahead logs. */
@@ -163,10 +163,10 @@ static void find_held(const struct gossip *g, const struct member *m, uint32_t s
 static void look_again(struct gossip *g) { g->replication->elsewhere.look_at_peers_us = g->replication->elsewhere.next_us = 0; }
 
 void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard) {
-    if (room_of_self(g) == NO_LIMIT) return;
+    if (own_maxmemory(g) == NO_LIMIT) return;
     bool relied_on = is_relied_on(g, m);
     if (relied_on != m->replication->room.relied_on) look_again(g);
-    if (!relied_on || !shard_view_enter_merging(g, shard)) return;
+    if (!relied_on || !shard_view_try_lock_merging(g, shard)) return;
     struct vclock whole = {0};
     if (has_only_some(g, m)) find_held(g, m, shard, &whole);
     shard_add_elsewhere(g->config.shards[shard], has_only_some(g, m) ? &whole : confirmed_by(g, m, shard));
@@ -194,9 +194,9 @@ static void compare_members(struct gossip *g) {
         if (!member_may_hold(m)) continue;
         has_volatile |= m->replication->room.is_volatile;
         if (member_is_away(g, m) || !m->up) continue;
-        reaches_larger |= room_of(m) > room_of_self(g);
-        neighbours += m->near && room_of(m) <= room_of_self(g);
-        if (room_of(m) > e->largest_reached) e->largest_reached = room_of(m);
+        reaches_larger |= maxmemory_of(m) > own_maxmemory(g);
+        neighbours += m->near && maxmemory_of(m) <= own_maxmemory(g);
+        if (maxmemory_of(m) > e->largest_reached) e->largest_reached = maxmemory_of(m);
     }
     atomic_store(&e->reaches_larger, reaches_larger);
     atomic_store(&e->has_volatile_peer, has_volatile);
@@ -212,13 +212,13 @@ static void look_at_peers(struct gossip *g) {
         const struct member *m = g->known[i];
         gone += may_return_with_all(m);
         if (!member_may_hold(m)) continue;
-        bool reachable = !member_is_away(g, m), is_larger = room_of(m) > room_of_self(g);
+        bool reachable = !member_is_away(g, m), is_larger = maxmemory_of(m) > own_maxmemory(g);
         others++;
         larger += is_larger;
         larger_heard += is_larger && reachable;
         g->replication->elsewhere.has_met_larger |= is_larger && m->beat_us && m->replication->room.known;
         if (reachable && m->up) traits |= COMPANY_PEERS;
-        if (reachable && m->replication->room.known && room_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
+        if (reachable && m->replication->room.known && maxmemory_of(m) == NO_LIMIT && !m->replication->digests.lacks_values)
             traits |= COMPANY_BACKED;
     }
     compare_members(g);
@@ -235,7 +235,7 @@ static void look_at_peers(struct gossip *g) {
 }
 
 void elsewhere_joined(struct gossip *g) {
-    if (room_of_self(g) != NO_LIMIT) look_at_peers(g);
+    if (own_maxmemory(g) != NO_LIMIT) look_at_peers(g);
 }
 
 /* -------------------------------------------------------------------- messages */
@@ -247,8 +247,8 @@ uint64_t values_pass(const struct gossip *g) {
 
 #define LISTED_MAX 64u /* the most unreachable members listed in one message */
 
-static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, const struct member *to) {
-    message_begin(g, w, MESSAGE_ROOM);
+static void write_maxmemory(struct gossip *g, struct wire_writer *w, unsigned asks, const struct member *to) {
+    message_begin(g, w, MESSAGE_MAXMEMORY);
     uint64_t least = atomic_load(&g->replication->elsewhere.least_bytes);
     wire_u64(w, least ? least : NO_LIMIT);
     wire_u64(w, asks);
@@ -273,34 +273,34 @@ static void write_room(struct gossip *g, struct wire_writer *w, unsigned asks, c
     }
 }
 
-void room_send(struct gossip *g, struct member *m, bool asks) {
+void maxmemory_send(struct gossip *g, struct member *m, bool asks) {
     struct wire_writer w;
-    write_room(g, &w, asks ? ASKS_ANY : ASKS_NOT, m);
+    write_maxmemory(g, &w, asks ? ASKS_ANY : ASKS_NOT, m);
     transfer_send(g, m, &w);
 }
 
-void room_linked(struct gossip *g, struct member *m) {
+void maxmemory_linked(struct gossip *g, struct member *m) {
     m->replication->room.being_asked = false;
     look_again(g);
-    if (m->up && (has_had_limit(g) || gossip_has_met_drops(g)) && !gossip_paused(g)) room_send(g, m, has_had_limit(g));
+    if (m->up && (has_had_limit(g) || gossip_has_met_drops(g)) && !gossip_paused(g)) maxmemory_send(g, m, has_had_limit(g));
 }
 
 static void tell_drops(struct gossip *g) {
     if (g->replication->elsewhere.has_reported_drops || !gossip_has_met_drops(g) || gossip_paused(g)) return;
     g->replication->elsewhere.has_reported_drops = true;
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (g->members[i]->up) room_send(g, g->members[i], false);
+        if (g->members[i]->up) maxmemory_send(g, g->members[i], false);
 }
 
-static void tell_room(struct gossip *g) {
+static void tell_maxmemory(struct gossip *g) {
     struct wire_writer w;
     if (g->now.mono_us - g->replication->elsewhere.told_us < ELSEWHERE_MS * MS || !publish_has_peers(g) || window_opens_us(g)) return;
     g->replication->elsewhere.told_us = g->now.mono_us;
-    write_room(g, &w, ASKS_UNLIMITED, NULL);
+    write_maxmemory(g, &w, ASKS_UNLIMITED, NULL);
     transfer_broadcast(g, &w);
 }
 
-static void set_room(struct gossip *g, struct member *m, uint64_t bytes) {
+static void set_maxmemory(struct gossip *g, struct member *m, uint64_t bytes) {
     if (!m->replication->room.known || m->replication->room.bytes != bytes) look_again(g);
     m->replication->room.known = true;
     m->replication->room.bytes = bytes;
@@ -309,11 +309,11 @@ static void set_room(struct gossip *g, struct member *m, uint64_t bytes) {
 
 static uint64_t read_if_there(struct wire_reader *r) { return !r->bad && r->at != r->end ? wire_read_u64(r) : 0; }
 
-void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
+void maxmemory_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     uint64_t bytes = wire_read_u64(r), asks = wire_read_u64(r), too_small = read_if_there(r), pass = read_if_there(r);
     if (r->bad) return;
-    set_room(g, from, bytes);
-    if (!from->replication->room.is_current && room_of_self(g) != NO_LIMIT) look_again(g), from->replication->room.is_current = true;
+    set_maxmemory(g, from, bytes);
+    if (!from->replication->room.is_current && own_maxmemory(g) != NO_LIMIT) look_again(g), from->replication->room.is_current = true;
     from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
     from->replication->room.is_volatile = false;
@@ -326,11 +326,11 @@ void room_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         tells_drops |= node == NODE_OF_DROPS;
         if (!r->bad && node == from->id.node) from->replication->room.is_volatile = true;
         if (!r->bad && !node) from->replication->room.spill_memory = bytes;
-        if (!r->bad && !node && room_of(from) == NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_spiller, true);
-        if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_room(g, m, bytes);
+        if (!r->bad && !node && maxmemory_of(from) == NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_spiller, true);
+        if (!r->bad && m && !m->replication->room.known && member_is_away(g, m)) set_maxmemory(g, m, bytes);
     }
     if (has_drops && !r->bad) atomic_store(&g->replication->elsewhere.has_met_drops, true);
-    if (asks == ASKS_ANY || (asks && room_of_self(g) == NO_LIMIT)) room_send(g, from, false);
+    if (asks == ASKS_ANY || (asks && own_maxmemory(g) == NO_LIMIT)) maxmemory_send(g, from, false);
 }
 
 /* A node that reaches no larger one keeps its peers' last known vectors, so that it can go on evicting. */
@@ -339,7 +339,7 @@ static void tell_shards(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) g->members[i]->replication->room.relied_on = is_relied_on(g, g->members[i]);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct vclock held = {0};
-        if (!shard_view_enter_merging(g, s)) continue;
+        if (!shard_view_try_lock_merging(g, s)) continue;
         if (gossip_company(g) != COMPANY_CUT_OFF) dot_set_fini(shard_dots_elsewhere(g->config.shards[s]));
         find_elsewhere(g, s, &held);
         (keeps ? shard_add_elsewhere : shard_set_elsewhere)(g->config.shards[s], &held);
@@ -351,17 +351,17 @@ static void tell_shards(struct gossip *g) {
 /* Peers that judged this node by its old limit would go on deleting keys for which it has room. */
 static void follow_raised_limit(struct gossip *g) {
     struct elsewhere *e = &g->replication->elsewhere;
-    uint64_t least = atomic_load(&e->least_bytes), bytes = room_of_self(g);
+    uint64_t least = atomic_load(&e->least_bytes), bytes = own_maxmemory(g);
     bool is_raised = least && least < bytes && g->config.memory && !atomic_load(&g->config.memory->ghosts);
     if (!is_raised || !e->raised_us) e->raised_us = is_raised ? g->now.mono_us : 0;
     if (!is_raised || g->now.mono_us - e->raised_us < RAISED_MS * MS) return;
     atomic_store(&e->has_met_limit, true);
     atomic_compare_exchange_strong(&e->least_bytes, &least, bytes);
-    if (room_of_self(g) < bytes) atomic_store(&e->least_bytes, room_of_self(g)); /* another thread has lowered maxmemory meanwhile */
+    if (own_maxmemory(g) < bytes) atomic_store(&e->least_bytes, own_maxmemory(g)); /* another thread has lowered maxmemory meanwhile */
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (bytes == NO_LIMIT) m->replication->room.is_current = false;
-        if (m->up && !gossip_paused(g)) room_send(g, m, false);
+        if (m->up && !gossip_paused(g)) maxmemory_send(g, m, false);
     }
 }
 
@@ -369,7 +369,7 @@ int64_t elsewhere_tick(struct gossip *g) {
     struct elsewhere *e = &g->replication->elsewhere;
     follow_raised_limit(g);
     tell_drops(g);
-    if (room_of_self(g) == NO_LIMIT) return INT64_MAX;
+    if (own_maxmemory(g) == NO_LIMIT) return INT64_MAX;
     if (g->now.mono_us >= e->look_at_peers_us) {
         e->look_at_peers_us = g->now.mono_us + LOOK_AT_PEERS_MS * MS;
         look_at_peers(g);
@@ -377,7 +377,7 @@ int64_t elsewhere_tick(struct gossip *g) {
     if (g->now.mono_us < e->next_us) return e->next_us;
     e->next_us = g->now.mono_us + ELSEWHERE_MS * MS;
     if (!g->member_count) return e->next_us;
-    tell_room(g);
+    tell_maxmemory(g);
     tell_shards(g);
     return e->next_us;
 }
@@ -388,14 +388,14 @@ int64_t elsewhere_tick(struct gossip *g) {
 #define QUOTA_BYTES_LEAST (1U << 20) /* a member may report an earlier maxmemory, which may have been a mistake */
 
 uint64_t member_memory(const struct member *m) {
-    return m->replication->room.spill_memory ? m->replication->room.spill_memory : room_of(m);
+    return m->replication->room.spill_memory ? m->replication->room.spill_memory : maxmemory_of(m);
 }
 
 void smallest_limits_revocations(struct gossip *g) {
     uint64_t least = UINT64_MAX;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
-        if (!member_may_hold(m) || room_of(m) == UINT64_MAX) continue;
+        if (!member_may_hold(m) || maxmemory_of(m) == UINT64_MAX) continue;
         if (member_memory(m) < least) least = member_memory(m);
     }
     uint64_t quota = least / QUOTA_PART > QUOTA_BYTES_LEAST ? least / QUOTA_PART : QUOTA_BYTES_LEAST;

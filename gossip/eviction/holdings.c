@@ -60,7 +60,7 @@ static bool tells_values(const struct gossip *g, uint64_t room) {
 }
 
 bool holdings_are_partial(const struct gossip *g, const struct member *m) {
-    return m->replication->digests.lacks_values && tells_values(g, room_of(m));
+    return m->replication->digests.lacks_values && tells_values(g, maxmemory_of(m));
 }
 
 bool holdings_any_partial(const struct gossip *g) {
@@ -290,7 +290,7 @@ static void ask_next(struct gossip *g, struct member *m, struct survey *v) {
 }
 
 static bool is_relaxed(const struct gossip *g, const struct survey *v) {
-    bool has_room = g->config.memory && !gossip_spill_memory(g) && atomic_load(&g->config.memory->bytes) < room_of_self(g) / 2;
+    bool has_room = g->config.memory && !gossip_spill_memory(g) && atomic_load(&g->config.memory->bytes) < own_maxmemory(g) / 2;
     return v->rounds > 1 && (has_room || v->changes == g->replication->digests.changes);
 }
 
@@ -348,7 +348,7 @@ void had_add(struct gossip *g, struct had *had, const struct member *to, uint32_
 
 /* A client usually waits for its last few writes. So this answer spares it a QUERY, which could overtake these writes. */
 bool had_add_latest(struct gossip *g, struct had *had, const struct member *to, uint32_t shard) {
-    if (!shard_lacks_values(g->config.shards[shard]) || (to->near && !tells_values(g, room_of_self(g))) ||
+    if (!shard_lacks_values(g->config.shards[shard]) || (to->near && !tells_values(g, own_maxmemory(g))) ||
         gossip_level(g) < LEVEL_SAFE_EVICTION)
         return false;
     uint64_t applied = vclock_get(shard_applied(g->config.shards[shard]), to->replica);

@@ -10,7 +10,7 @@ struct logged {
 
 static bool has_smaller_member(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (member_may_hold(g->members[i]) && room_of(g->members[i]) < room_of_self(g)) return true;
+        if (member_may_hold(g->members[i]) && maxmemory_of(g->members[i]) < own_maxmemory(g)) return true;
     return false;
 }
 

@@ -43,7 +43,7 @@ uint64_t prefixes_bytes(const struct gossip *g) {
 
 void prefix_keep(void *gossip, uint64_t key_hash, struct bytes text) {
     struct gossip *g = gossip;
-    uint64_t share = (gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g)) / KEPT_PART;
+    uint64_t share = (gossip_spill_memory(g) ? gossip_spill_memory(g) : own_maxmemory(g)) / KEPT_PART;
     uint64_t left = share < KEPT_BYTES_LEAST ? KEPT_BYTES_LEAST : share < KEPT_BYTES_MAX ? share : KEPT_BYTES_MAX;
     if (text.len < PATCHABLE_BYTES_MIN || text.len > left) return;
     prefix_drop(g, key_hash);

@@ -13,7 +13,7 @@ static bool tell_uses(struct gossip *g) {
     struct wire_writer w;
     bool open = false;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_has_uses(g->config.shards[s]) || !shard_view_enter_merging(g, s)) continue;
+        if (!shard_has_uses(g->config.shards[s]) || !shard_view_try_lock_merging(g, s)) continue;
         if (!open) message_begin(g, &w, MESSAGE_USES);
         open = true;
         wire_u64(&w, s + 1);
@@ -28,13 +28,13 @@ static bool tell_uses(struct gossip *g) {
 }
 
 static bool tells(const struct gossip *g) {
-    return room_of_self(g) != UINT64_MAX && !(gossip_company_traits(g) & COMPANY_BACKED) && gossip_level(g) > LEVEL_FIRST;
+    return own_maxmemory(g) != UINT64_MAX && !(gossip_company_traits(g) & COMPANY_BACKED) && gossip_level(g) > LEVEL_FIRST;
 }
 
 /* False if the shard is busy. */
 static bool send_counts(struct gossip *g, struct member *m, uint32_t shard, size_t *sent) {
     struct wire_writer w;
-    if (!shard_view_enter(g, shard)) return false;
+    if (!shard_view_try_lock(g, shard)) return false;
     message_begin(g, &w, MESSAGE_USES);
     wire_u64(&w, shard + 1);
     size_t bytes = shard_write_all_uses(g->config.shards[shard], &w);
@@ -49,14 +49,14 @@ static bool send_counts(struct gossip *g, struct member *m, uint32_t shard, size
 }
 
 void uses_send_all(struct gossip *g, struct member *m, uint32_t shard) {
-    if (tells(g) && room_of(m) != UINT64_MAX) send_counts(g, m, shard, &(size_t){0});
+    if (tells(g) && maxmemory_of(m) != UINT64_MAX) send_counts(g, m, shard, &(size_t){0});
 }
 
 /* True if more shards remain to be sent. */
 static bool tell_new_process(struct gossip *g, struct member *m) {
     struct member_uses *reported = &m->replication->uses;
     size_t sent = transfer_queued(m);
-    if (!m->up || room_of(m) == UINT64_MAX) return false;
+    if (!m->up || maxmemory_of(m) == UINT64_MAX) return false;
     bool has_joined = m->replication->report.joined; /* before that, it may have lacked the keys */
     if (reported->incarnation != m->id.incarnation || reported->had_joined != has_joined)
         *reported = (struct member_uses){.incarnation = m->id.incarnation, .had_joined = has_joined};
@@ -81,7 +81,7 @@ void uses_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     for (uint32_t s; message_next_shard(g, r, &s);) {
         struct bytes uses = wire_read_bytes(r);
         if (!r->bad && g->replication->shards[s].slices.merge) merge_keep_uses(g->replication->shards[s].slices.merge, uses);
-        if (r->bad || !shard_view_enter(g, s)) continue;
+        if (r->bad || !shard_view_try_lock(g, s)) continue;
         shard_read_uses(g->config.shards[s], uses);
         shard_unlock(g->config.shards[s]);
     }

@@ -126,7 +126,7 @@ static void write_key(struct gossip *g, const struct member *m, int for_client, 
     struct sent_value *shared = sent_to_neighbour(g, m, want);
     struct shard *shard = g->config.shards[want->shard];
     if (shared) q->shared = shared;
-    if (shared || !shard_view_enter(g, want->shard)) return;
+    if (shared || !shard_view_try_lock(g, want->shard)) return;
     size_t before = w->body.len;
     if (fetch_can_tell(g, want->shard, want->key_hash)) {
         wire_u64(w, want->shard + 1);
@@ -145,7 +145,7 @@ static bool send_piece(struct gossip *g, struct member *m, int for_client) {
     struct wanted_key *want = first_of(&m->services->wants[for_client]);
     struct shard *shard = g->config.shards[want->shard];
     struct wire_writer w;
-    if (!has_pieces(want) || sent_to_neighbour(g, m, want) || !shard_view_enter(g, want->shard)) return false;
+    if (!has_pieces(want) || sent_to_neighbour(g, m, want) || !shard_view_try_lock(g, want->shard)) return false;
     uint32_t count = (uint32_t)shard_dots_that_fit(shard, want->key_hash, want->dots, want->dot_count, ANSWER_BYTES);
     uint32_t rest = want->dot_count - count;
     shard_unlock(shard);

@@ -17,7 +17,7 @@ static int by_counter(const void *a, const void *b) {
 }
 
 struct lacked lacked_find(struct gossip *g, uint32_t shard, uint64_t key_hash) {
-    struct lacked lacked = {.is_known = shard_view_enter(g, shard)};
+    struct lacked lacked = {.is_known = shard_view_try_lock(g, shard)};
     if (!lacked.is_known) return lacked;
     lacked.sum = shard_evicted_sum(g->config.shards[shard], key_hash);
     lacked.was_here = shard_lacks_within(g->config.shards[shard], key_hash, &(struct vclock){0});
@@ -48,7 +48,7 @@ static bool is_beside_writer(const struct gossip *g, const struct member *m, str
 /* Rates how likely the member is to have the values, from 0 to 3 (most likely). */
 static int likelihood(const struct gossip *g, const struct member *m, uint32_t shard, const struct lacked *lacked) {
     const struct member_digests *d = &m->replication->digests;
-    int keeps = room_of(m) == UINT64_MAX;
+    int keeps = maxmemory_of(m) == UINT64_MAX;
     if (!lacked->dots.len) return 2 * !d->lacks_values + keeps;
     struct dot dot = dots_of(lacked)[0];
     bool has_had = dot_replica(dot) == m->replica || (keeps && m->replication->report.joined && is_beside_writer(g, m, dot)) ||

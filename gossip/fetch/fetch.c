@@ -278,11 +278,11 @@ static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
 }
 
 static uint64_t spared_bytes(const struct gossip *g) {
-    uint64_t most = room_of_self(g);
+    uint64_t most = own_maxmemory(g);
     if (!all_evict(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (may_ask(g, m) && !member_is_away(g, m) && room_of(m) > most) most = room_of(m);
+        if (may_ask(g, m) && !member_is_away(g, m) && maxmemory_of(m) > most) most = maxmemory_of(m);
     }
     return most;
 }
@@ -291,7 +291,7 @@ static uint64_t spared_bytes(const struct gossip *g) {
 static bool is_spared(const struct asking *a, const struct fetch *fetch, const struct member *m) {
     if (!member_may_hold(m)) return true;
     if (!m->near && gossip_level(a->g) >= LEVEL_FAR_GHOSTS && !fetch->lacked.was_here) return false;
-    return (!m->up || member_is_away(a->g, m)) && room_of(m) <= a->spared_bytes;
+    return (!m->up || member_is_away(a->g, m)) && maxmemory_of(m) <= a->spared_bytes;
 }
 
 /* All who can be asked have been. */
@@ -360,7 +360,7 @@ static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
     for (uint32_t i = 0; i < a->g->member_count; i++) {
         struct member *m = a->g->members[i];
         const struct asked *asked = may_ask(a->g, m) ? asked_of(fetch, m->id.node) : NULL;
-        bool keeps = !a->spared_bytes || (member_has_flow(a->g, m) && !fetch->lacked.was_here) || room_of(m) > room_of_self(a->g);
+        bool keeps = !a->spared_bytes || (member_has_flow(a->g, m) && !fetch->lacked.was_here) || maxmemory_of(m) > own_maxmemory(a->g);
         if (!asked || !(rechecks ? keeps : asked->reply == REPLY_NONE || asked->reply == REPLY_REMOVED)) continue;
         if (!rechecks && is_silent_and_far(a->g, asked)) {
             if (!far_node) far_node = m->id.node;
@@ -665,7 +665,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     for (uint32_t s; message_next_shard(g, r, &s); count++) {
         struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number, .learned = ghosts_learned(g)};
         if (r->bad || (!count && post_mail(f, message_with(r), a.key_hash))) break;
-        if (!shard_view_enter(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
+        if (!shard_view_try_lock(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
         const uint8_t *begun = r->at;
         if (!read_key(g->config.shards[s], r, message_with(r)->kind, &a)) r->bad = true;
         shard_unlock(g->config.shards[s]);

@@ -61,7 +61,7 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
     while (a->sent < count_of(a) && (is_open || has_room(g, to))) {
         struct asked_key key = keys_of(a)[a->sent++];
         struct shard *shard = g->config.shards[key.shard];
-        if (!shard_view_enter(g, key.shard)) continue; /* a slow script holds the shard; the sender asks again */
+        if (!shard_view_try_lock(g, key.shard)) continue; /* a slow script holds the shard; the sender asks again */
         if (fetch_can_tell(g, key.shard, key.hash)) {
             if (!is_open) message_begin(g, &w, a->tells_held ? MESSAGE_HELD : MESSAGE_FETCHED);
             if (!is_open && a->tells_held) wire_u64(&w, a->number);
@@ -85,7 +85,7 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
 }
 
 bool fetch_reads_back(struct gossip *g, uint32_t shard, uint64_t key_hash) {
-    if (!shard_view_enter(g, shard)) return false;
+    if (!shard_view_try_lock(g, shard)) return false;
     bool is_spilled = shard_want(g->config.shards[shard], key_hash, true);
     shard_unlock(g->config.shards[shard]);
     return is_spilled;

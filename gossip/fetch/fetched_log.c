@@ -19,7 +19,7 @@ static void log_values(struct gossip *g, struct bytes message) {
 /* Older releases cannot read a record of values. */
 static void log_images(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_fetched(g->config.shards[s]) || !shard_view_enter(g, s)) continue;
+        if (!shard_fetched(g->config.shards[s]) || !shard_view_try_lock(g, s)) continue;
         shard_forget_fetched(g->config.shards[s]);
         g->config.applied.changed(g->config.applied.self, s);
         shard_unlock(g->config.shards[s]);
@@ -38,7 +38,7 @@ static bool take_fetched(const struct gossip *g, unsigned which) {
 
 /* A node with a limit does not log a value that it has evicted, or each read of a cold key would be a write. */
 void fetched_log(struct gossip *g, struct bytes message, bool is_mail) {
-    bool keeps_all = room_of_self(g) == UINT64_MAX;
+    bool keeps_all = own_maxmemory(g) == UINT64_MAX;
     if (gossip_level(g) < LEVEL_SAFE_EVICTION) {
         if (keeps_all && g->config.applied.changed) log_images(g);
         return;

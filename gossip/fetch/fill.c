@@ -43,7 +43,7 @@ void gossip_fills(struct gossip *g, bool has_room) {
 }
 
 bool fill_has_room(const struct gossip *g) {
-    return (room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) || atomic_load(&g->services->fill.has_room);
+    return (own_maxmemory(g) == UINT64_MAX && !gossip_spill_memory(g)) || atomic_load(&g->services->fill.has_room);
 }
 
 void fill_soon(struct gossip *g) {
@@ -80,11 +80,11 @@ static void update_far_state(struct gossip *g) {
     struct fill *f = &g->services->fill;
     uint64_t ghosts = atomic_load(&g->config.memory->ghosts), learned = atomic_load(&g->config.memory->learned);
     bool has_larger = gossip_company(g) == COMPANY_HEARD || gossip_company(g) == COMPANY_CUT_OFF;
-    bool is_small = room_of_self(g) != UINT64_MAX && !gossip_spill_memory(g) && has_larger;
-    if (!is_small || !ghosts || f->full_bytes != room_of_self(g)) f->full_until_us = 0;
+    bool is_small = own_maxmemory(g) != UINT64_MAX && !gossip_spill_memory(g) && has_larger;
+    if (!is_small || !ghosts || f->full_bytes != own_maxmemory(g)) f->full_until_us = 0;
     if (is_small && ghosts && !fill_has_room(g)) f->full_until_us = g->now.mono_us + WAS_FULL_MS * MS;
     if (ghosts != f->seen_ghosts || learned != f->seen_learned || (ghosts && has_long_queue(g))) f->changed_us = g->now.mono_us;
-    f->full_bytes = room_of_self(g);
+    f->full_bytes = own_maxmemory(g);
     f->seen_ghosts = ghosts;
     f->seen_learned = learned;
     g->own.far_state.declines_values = g->now.mono_us < f->full_until_us;
@@ -93,13 +93,13 @@ static void update_far_state(struct gossip *g) {
 
 /* A node without a limit that has joined fills for the region: the first, by id, that reaches no fewer regions than this one. */
 static bool neighbour_fills(const struct gossip *g) {
-    bool could = room_of_self(g) == UINT64_MAX && g->own.joined;
+    bool could = own_maxmemory(g) == UINT64_MAX && g->own.joined;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (!m->near || !member_answers(g, m) || !m->far_state.fills || room_of(m) < room_of_self(g)) continue;
+        if (!m->near || !member_answers(g, m) || !m->far_state.fills || maxmemory_of(m) < own_maxmemory(g)) continue;
         if (m->unreached.len > g->services->fill.unreached_len) continue;
-        bool can = room_of(m) == UINT64_MAX && m->replication->report.joined;
-        if (can != could ? can : room_of(m) > room_of_self(g) || m->id.node < g->config.self.node) return true;
+        bool can = maxmemory_of(m) == UINT64_MAX && m->replication->report.joined;
+        if (can != could ? can : maxmemory_of(m) > own_maxmemory(g) || m->id.node < g->config.self.node) return true;
     }
     return false;
 }
@@ -155,11 +155,11 @@ static void end_pass(struct gossip *g) {
         struct member *m = g->members[i];
         if (!m->replication->room.being_asked || !m->up) continue;
         m->replication->room.asked_in = e->pass;
-        if (room_of(m) < room_of_self(g)) room_send(g, m, false);
+        if (maxmemory_of(m) < own_maxmemory(g)) maxmemory_send(g, m, false);
     }
 }
 
-static uint64_t memory_limit(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g); }
+static uint64_t memory_limit(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : own_maxmemory(g); }
 
 /* Lists lacked keys of a locked shard from *next on, which becomes 0 at the end. Skips oversized keys that would be dropped again at
  * once. */
@@ -184,12 +184,12 @@ static uint32_t under_way_max(const struct gossip *g) {
 /* How many additional fetches may wait for other regions. It takes a round trip's worth of them to fill a link. */
 static uint32_t far_under_way_max(const struct gossip *g) {
     uint64_t bytes = 0, each = g->services->fill.answer_bytes;
-    if (room_of_self(g) == UINT64_MAX && !gossip_spill_memory(g)) return FAR_UNDER_WAY_MAX;
+    if (own_maxmemory(g) == UINT64_MAX && !gossip_spill_memory(g)) return FAR_UNDER_WAY_MAX;
     for (uint32_t i = 0; i < g->member_count; i++) {
         uint64_t trip = g->members[i]->services->far_fills ? (uint64_t)round_trip_us(g->members[i]) * FAR_BYTES_A_US : 0;
         if (trip > bytes) bytes = trip;
     }
-    if (bytes > room_of_self(g) / FREE_PART) bytes = room_of_self(g) / FREE_PART;
+    if (bytes > own_maxmemory(g) / FREE_PART) bytes = own_maxmemory(g) / FREE_PART;
     return !each ? 0 : bytes / each < FAR_UNDER_WAY_MAX ? (uint32_t)(bytes / each) : FAR_UNDER_WAY_MAX;
 }
 
@@ -203,7 +203,7 @@ static void go_on(struct gossip *g) {
     far = far < under_way ? far : under_way;
     under_way -= far;
     if (under_way > most / 2 || far >= FAR_UNDER_WAY_MAX) return;
-    while (under_way < most && f->shard < g->config.shard_count && shard_view_enter(g, f->shard)) {
+    while (under_way < most && f->shard < g->config.shard_count && shard_view_try_lock(g, f->shard)) {
         size_t count = list_keys(g, g->config.shards[f->shard], &f->hash, hashes, most - under_way);
         shard_unlock(g->config.shards[f->shard]);
         for (size_t i = 0; i < count; i++) fetch_to_fill(g, f->shard, hashes[i]);
@@ -230,7 +230,7 @@ static void sweep(struct gossip *g) {
     if (g->now.mono_us < s->next_us || under_way >= most || may_stay_near(g)) return;
     if (s->shard == g->config.shard_count && s->learned != learned) *s = (struct fill_sweep){.learned = learned};
     for (size_t left = most - under_way < SWEEP_KEYS ? most - under_way : SWEEP_KEYS;
-         left && s->shard < g->config.shard_count && shard_view_enter(g, s->shard);) {
+         left && s->shard < g->config.shard_count && shard_view_try_lock(g, s->shard);) {
         size_t count = list_keys(g, g->config.shards[s->shard], &s->hash, hashes, left);
         shard_unlock(g->config.shards[s->shard]);
         for (size_t i = 0; i < count; i++)
@@ -276,7 +276,7 @@ static bool wants_persistent(const struct gossip *g) {
 
 /* Advances the scan by up to *budget keys. True if it has stopped at a persistent one, which is in s->shard. */
 static bool next_persistent(struct gossip *g, struct persistent_scan *s, uint64_t *budget, uint64_t *key_hash) {
-    for (; s->shard < g->config.shard_count && shard_view_enter(g, s->shard); s->shard++, s->hash = 0) {
+    for (; s->shard < g->config.shard_count && shard_view_try_lock(g, s->shard); s->shard++, s->hash = 0) {
         struct shard *shard = g->config.shards[s->shard];
         bool is_found = false;
         for (; !is_found && *budget && shard_lacked_keys(shard, s->hash, key_hash, 1) && (s->hash = *key_hash + 1); --*budget)
@@ -335,7 +335,7 @@ static int64_t tick_undated(struct gossip *g) {
     if (g->now.mono_us < s->next_us) return s->next_us;
     if (!s->runs) *s = (struct undated_scan){.runs = atomic_exchange(&c->has_undated, false)};
     uint64_t budget = g->own.far_state.fills ? SCAN_KEYS : sub_or_zero(under_way_max(g) + far_under_way_max(g), fetches_persistent(g));
-    while (budget && s->shard < g->config.shard_count && shard_view_enter(g, s->shard)) {
+    while (budget && s->shard < g->config.shard_count && shard_view_try_lock(g, s->shard)) {
         bool is_found = shard_next_undated(g->config.shards[s->shard], &s->hash);
         shard_unlock(g->config.shards[s->shard]);
         if (is_found) c->has_undated = true;

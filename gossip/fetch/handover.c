@@ -37,7 +37,7 @@ static void fetch_urged(struct gossip *g, struct wire_reader *r) {
     for (uint32_t s, count = 0; r->at != r->end && message_next_shard(g, r, &s);) {
         uint64_t hash = wire_read_u64(r);
         r->bad = r->bad || ++count > URGED_MAX;
-        if (r->bad || !fill_has_room(g) || !shard_view_enter(g, s)) continue;
+        if (r->bad || !fill_has_room(g) || !shard_view_try_lock(g, s)) continue;
         bool lacks = shard_lacks_key(g->config.shards[s], hash);
         shard_unlock(g->config.shards[s]);
         if (lacks) gossip_fetch_optional(g, s, hash, g->now.mono_us);
@@ -54,7 +54,7 @@ void lacking_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     wire_u64(&w, number);
     wire_u64(&w, fill_has_room(g) || fill_lacks_persistent(g));
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_view_enter(g, s)) { /* a slow script holds the shard, so its ghosts are unknown */
+        if (!shard_view_try_lock(g, s)) { /* a slow script holds the shard, so its ghosts are unknown */
             wire_fini(&w);
             return;
         }
@@ -83,7 +83,7 @@ static struct member *next_member(struct gossip *g) {
         if (!member_answers(g, m) || was_asked(h, m)) continue;
         if (!m->replication->report.joined)
             h->fills = true;
-        else if (!best || room_of(m) > room_of(best))
+        else if (!best || maxmemory_of(m) > maxmemory_of(best))
             best = m;
     }
     return best;
@@ -95,7 +95,7 @@ static bool keeps_its_writes(const void *gossip, uint32_t replica, bool is_learn
     (void)is_learned;
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (m->replica == replica) return member_answers(g, m) && room_of(m) == UINT64_MAX && !m->replication->room.spill_memory;
+        if (m->replica == replica) return member_answers(g, m) && maxmemory_of(m) == UINT64_MAX && !m->replication->room.spill_memory;
     }
     return false;
 }
@@ -108,7 +108,7 @@ static uint64_t count_keys(struct gossip *g) {
     for (uint32_t s = 0; !h->answers && s < g->config.shard_count; s++) count += shard_key_count(g->config.shards[s]);
     for (size_t at = 0; at < h->lacked.len; at += sizeof key) {
         memcpy(&key, h->lacked.data + at, sizeof key);
-        if (!shard_view_enter(g, (uint32_t)key.shard)) continue;
+        if (!shard_view_try_lock(g, (uint32_t)key.shard)) continue;
         struct shard *shard = g->config.shards[key.shard];
         bool counts = shard_holds_whole(shard, key.hash, g->now.wall_ms) &&
                       !(ghosts_travel(g) && shard_values_are_by(shard, key.hash, keeps_its_writes, g));

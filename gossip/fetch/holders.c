@@ -15,7 +15,7 @@ void holders_tick(struct gossip *g) {
     unsigned traits = ALL_FAR | (all_evict(g) ? ALL_EVICT : 0);
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool is_reachable = member_answers(g, m) && member_may_hold(m), is_unlimited = room_of(m) == UINT64_MAX;
+        bool is_reachable = member_answers(g, m) && member_may_hold(m), is_unlimited = maxmemory_of(m) == UINT64_MAX;
         atomic_store(&h->heard[i], !is_reachable ? 0 : m->replica | (is_unlimited ? UNLIMITED : 0));
         if (!is_reachable) continue;
         if (m->near) traits &= ~(unsigned)ALL_FAR;

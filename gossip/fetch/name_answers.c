@@ -40,7 +40,7 @@ static void put_name(struct name_answer *a, struct asked_name asked, uint64_t ty
 /* Returns false if the key must wait. */
 static bool answer_for(struct gossip *g, struct name_answer *a, struct asked_name asked, bool may_wait) {
     struct shard *shard = g->config.shards[asked.shard];
-    if (!shard_view_enter(g, asked.shard)) {
+    if (!shard_view_try_lock(g, asked.shard)) {
         if (!may_wait) put_name(a, asked, KEY_NONE, bytes_str(""));
         return !may_wait;
     }

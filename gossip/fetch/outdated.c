@@ -52,7 +52,7 @@ static bool refill_from(struct gossip *g, const struct outdated *o) {
     struct wire_reader r;
     struct buf message = {0};
     bool again = false;
-    if (!shard_view_enter(g, o->shard)) return true;
+    if (!shard_view_try_lock(g, o->shard)) return true;
     uint64_t lacked = shard_evicted_sum(shard, o->key_hash);
     if (lacked && wire_open_from(&r, buf_bytes(&o->key), g->config.replicas, WIRE_FOREIGN) == STATUS_OK) {
         again = missed_patches_refill(buf_bytes(&g->replication->missed_patches), shard, r, (struct prefix_sink){prefix_keep, g});

@@ -6,7 +6,7 @@
 /* False: a slow script holds the shard. */
 static bool answer(struct gossip *g, struct had *had, struct member *from, uint32_t shard, const struct dot_set *asked, struct buf *keys) {
     size_t at = keys ? keys->len : 0;
-    if (!shard_view_enter(g, shard)) return false;
+    if (!shard_view_try_lock(g, shard)) return false;
     had_add(g, had, from, shard, asked, keys);
     shard_unlock(g->config.shards[shard]);
     for (uint64_t hash; keys && at < keys->len; at += sizeof hash) {

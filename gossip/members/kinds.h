@@ -21,7 +21,7 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(10, VIEWS, views_read, 0)                                                                                                            \
     X(11, FETCH, fetch_read, KIND_URGENT)                                                                                                  \
     X(12, FETCHED, fetched_read, KIND_URGENT)                                                                                              \
-    X(13, ROOM, room_read, 0)                                                                                                              \
+    X(13, MAXMEMORY, maxmemory_read, 0)                                                                                                    \
     X(14, COUNT, census_read, 0)                                                                                                           \
     X(15, COUNTED, census_answer_read, 0)                                                                                                  \
     X(16, ASK, ask_read, 0)                                                                                                                \

@@ -55,7 +55,7 @@ void shard_view_look(struct gossip *g, uint32_t index) {
     struct shard_view *v = &g->replication->shards[index];
     if (!v->stale) return;
     struct shard *shard = g->config.shards[index];
-    if (!shard_view_enter(g, index)) return; /* it stays stale */
+    if (!shard_view_try_lock(g, index)) return; /* it stays stale */
     struct vclock before = v->applied;
     g->replication->digests.vector_sum -= v->vector_hash;
     g->replication->digests.root_sum -= mix(v->root, index);
@@ -362,7 +362,7 @@ static void set_lacking(struct member_digests *d, bool lacks, uint64_t pass, uin
 static bool proves_revert(struct gossip *g, uint32_t shard, const struct vclock *said) {
     uint64_t counter = vclock_get(said, g->config.self_index);
     if (counter == DOT_COUNTER_MAX || counter <= vclock_get(&g->replication->shards[shard].applied, g->config.self_index)) return false;
-    if (!shard_view_enter(g, shard)) return false;
+    if (!shard_view_try_lock(g, shard)) return false;
     bool is_ahead = counter > shard_own(g->config.shards[shard]);
     shard_unlock(g->config.shards[shard]);
     return is_ahead;

@@ -145,7 +145,7 @@ static void read_tied(struct reading *m) {
 static void read_next(struct reading *m, uint32_t index, const uint8_t *begun) {
     bool may_defer = !m->is_late && m->history != WAS_EARLY;
     bool is_single = !may_defer || (!feed_is_tied(begun) && !m->from->replication->deferred.first);
-    if (is_single && !m->is_late && shard_view_enter(m->g, index)) {
+    if (is_single && !m->is_late && shard_view_try_lock(m->g, index)) {
         apply_delta(m, index, begun);
     } else if (may_defer && shard_ties(m->g->config.shards[index])) {
         m->r->at = begun;

@@ -32,7 +32,7 @@ static void begin_round(struct gossip *g) {
     assert(!e->shard_count);
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         struct shard *shard = g->config.shards[s];
-        if (!shard_has_unconfirmed_expiries(shard) || !shard_view_enter(g, s)) continue;
+        if (!shard_has_unconfirmed_expiries(shard) || !shard_view_try_lock(g, s)) continue;
         if (!e->shards) e->shards = mem_alloc(g->config.shard_count * sizeof *e->shards);
         struct noted_shard *noted = &e->shards[e->shard_count++];
         noted->shard = s;
@@ -69,7 +69,7 @@ static void end_round(struct gossip *g) {
     const struct expired *e = &g->replication->expired;
     assert(e->shard_count > 0);
     for (uint32_t i = 0; i < e->shard_count; i++) {
-        if (!shard_view_enter(g, e->shards[i].shard)) continue; /* the next round asks again */
+        if (!shard_view_try_lock(g, e->shards[i].shard)) continue; /* the next round asks again */
         shard_spare_expired(g->config.shards[e->shards[i].shard], grace_since_ms(g));
         shard_confirm_expiries(g->config.shards[e->shards[i].shard]);
         shard_unlock(g->config.shards[e->shards[i].shard]);
@@ -119,7 +119,7 @@ static bool all_have_confirmed(struct gossip *g) {
 /* Tells the shards at once that they have peers, since a client may write an expired key before the next expiry pass (revival.h). */
 static void tell_shards_of_members(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_view_enter(g, s)) continue;
+        if (!shard_view_try_lock(g, s)) continue;
         shard_set_peers(g->config.shards[s], true, 0);
         shard_unlock(g->config.shards[s]);
     }

@@ -214,10 +214,10 @@ void joining_begin(struct gossip *g) {
 
 /* A node without an SSD is a cache of any larger member, and does not replace it. */
 static bool expects_all_values(const struct gossip *g) {
-    if (room_of_self(g) == UINT64_MAX) return true;
+    if (own_maxmemory(g) == UINT64_MAX) return true;
     for (uint32_t i = 0; i < g->member_count && !gossip_spill_memory(g); i++) {
         const struct member *m = g->members[i];
-        if (member_may_hold(m) && m->replication->room.known && room_of(m) > room_of_self(g)) return false;
+        if (member_may_hold(m) && m->replication->room.known && maxmemory_of(m) > own_maxmemory(g)) return false;
     }
     return !atomic_load(&g->replication->elsewhere.is_full);
 }
@@ -230,7 +230,7 @@ static uint64_t values_left(const struct gossip *g) {
 static bool has_asked_full_neighbour(const struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        if (m->near && room_of(m) == UINT64_MAX && m->replication->report.joined && m->replication->room.asked_in) return true;
+        if (m->near && maxmemory_of(m) == UINT64_MAX && m->replication->report.joined && m->replication->room.asked_in) return true;
     }
     return false;
 }

@@ -72,9 +72,9 @@ static bool hold(struct gossip *g, struct shard_view *v) {
     return true;
 }
 
-bool shard_view_enter_merging(struct gossip *g, uint32_t index) { return shard_lock_unless_slow(g->config.shards[index]); }
+bool shard_view_try_lock_merging(struct gossip *g, uint32_t index) { return shard_lock_unless_slow(g->config.shards[index]); }
 
-bool shard_view_enter(struct gossip *g, uint32_t index) { return !g->replication->shards[index].slices.merge && shard_view_enter_merging(g, index); }
+bool shard_view_try_lock(struct gossip *g, uint32_t index) { return !g->replication->shards[index].slices.merge && shard_view_try_lock_merging(g, index); }
 
 static void send_after(struct gossip *g, uint32_t index, const struct vclock *applied, struct wire_writer *deltas) {
     struct wire_writer w;
@@ -109,7 +109,7 @@ static bool are_small(struct gossip *g, uint32_t index) {
     const struct shard_view *v = &g->replication->shards[index];
     struct wire_writer w;
     uint64_t upto;
-    if (v->not_before_us <= g->now.mono_us || v->held || !g->relay.region_count || !shard_view_enter_merging(g, index)) return false;
+    if (v->not_before_us <= g->now.mono_us || v->held || !g->relay.region_count || !shard_view_try_lock_merging(g, index)) return false;
     wire_init(&w, g->config.replicas);
     w.body_bytes_max = LARGE_BYTES;
     bool small = shard_write_delta(g->config.shards[index], &w, v->published, &upto) == STATUS_OK;
@@ -282,7 +282,7 @@ static void publish_shard(struct pass *p, uint32_t index) {
     struct shard_view *v = &g->replication->shards[index];
     bool may_hold = v->not_before_us > g->now.mono_us && (v->tied_since_us || (!shard_is_tied(shard, FEED_PEERS) && !are_small(g, index)));
     if (may_hold && hold(g, v)) return;
-    if (!shard_view_enter_merging(g, index)) {
+    if (!shard_view_try_lock_merging(g, index)) {
         await_script(g, index);
     } else if (!shard_is_tied(shard, FEED_PEERS)) {
         publish_locked(p, index, NOT_TIED);

@@ -16,7 +16,7 @@ static void go_on_by(struct gossip *g, int64_t at_us) {
 void pull_slices_soon(struct gossip *g) { go_on_by(g, g->config.clock.now(g->config.clock.self).mono_us + g->config.slice_pause_us); }
 
 static bool enter(struct gossip *g, uint32_t s) {
-    if (shard_view_enter_merging(g, s)) return true;
+    if (shard_view_try_lock_merging(g, s)) return true;
     go_on_by(g, g->now.mono_us + SLOW_MS * MS);
     return false;
 }
@@ -177,7 +177,7 @@ static bool continue_answers(struct gossip *g, struct member *m) {
         struct pull_request *request = &p->requests[i];
         if (!request->sliced) continue;
         go_on_by(g, g->now.mono_us + SLOW_MS * MS);
-        if (atomic_load(&g->paused) || !has_room_for_answer(g, m) || !shard_view_enter(g, request->shard)) continue;
+        if (atomic_load(&g->paused) || !has_room_for_answer(g, m) || !shard_view_try_lock(g, request->shard)) continue;
         continue_answer(g, m, request);
         return true;
     }

@@ -240,9 +240,9 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
         if (!wants_pull(g, m, s, patience_us)) continue;
         shard_view_look(g, s);
         if (!is_source(g, m, s) || deferred_delays_pull(g, s) || stable_delays_pull(g, s, m)) continue;
-        if (!shard_view_enter(g, s) || waits_for_command(g, s)) continue;
-        if (!open && !g->own.joined && (room_of_self(g) != UINT64_MAX || gossip_spill_memory(g)))
-            room_send(g, m, true); /* so that the answers fit this node's memory */
+        if (!shard_view_try_lock(g, s) || waits_for_command(g, s)) continue;
+        if (!open && !g->own.joined && (own_maxmemory(g) != UINT64_MAX || gossip_spill_memory(g)))
+            maxmemory_send(g, m, true); /* so that the answers fit this node's memory */
         g->replication->pulls.turn = s + 1;
         if (!begin_pull(g, s, m)) continue;
         if (!open) message_begin(g, &w, MESSAGE_PULL);
@@ -277,16 +277,16 @@ static int64_t far_patience_us(const struct gossip *g) {
 
 /* A small node would send ghosts for small values too, and these would be fetched behind all large ones. */
 static bool has_larger_neighbour(const struct gossip *g, const struct member *m) {
-    for (uint32_t i = 0; i < g->known_count && room_of(m) < room_of_self(g); i++) {
+    for (uint32_t i = 0; i < g->known_count && maxmemory_of(m) < own_maxmemory(g); i++) {
         const struct member *other = g->known[i];
-        if (member_may_hold(other) && room_of(other) > room_of(m) && strcmp(other->region, m->region) == 0) return true;
+        if (member_may_hold(other) && maxmemory_of(other) > maxmemory_of(m) && strcmp(other->region, m->region) == 0) return true;
     }
     return false;
 }
 
 static bool is_asked_earlier(const struct gossip *g, const struct member *a, const struct member *b) {
-    bool is_small = room_of(a) < room_of_self(g);
-    return is_small != (room_of(b) < room_of_self(g)) ? !is_small : a->ack_us < b->ack_us;
+    bool is_small = maxmemory_of(a) < own_maxmemory(g);
+    return is_small != (maxmemory_of(b) < own_maxmemory(g)) ? !is_small : a->ack_us < b->ack_us;
 }
 
 /* Asks this region's members in random order, but smaller ones last, since they would send ghosts. Then other regions, nearest first. */
@@ -297,7 +297,7 @@ static void pull_from_all(struct gossip *g) {
         struct member *m = g->members[(first + i) % g->member_count];
         if (!m->up || !member_counts(m)) continue;
         if (m->near) {
-            if (room_of(m) >= room_of_self(g)) pull_from(g, m, 0);
+            if (maxmemory_of(m) >= own_maxmemory(g)) pull_from(g, m, 0);
             continue;
         }
         uint32_t at = count++;
@@ -306,7 +306,7 @@ static void pull_from_all(struct gossip *g) {
     }
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[(first + i) % g->member_count];
-        if (m->up && member_counts(m) && m->near && room_of(m) < room_of_self(g)) pull_from(g, m, 0);
+        if (m->up && member_counts(m) && m->near && maxmemory_of(m) < own_maxmemory(g)) pull_from(g, m, 0);
     }
     int64_t patience_us = count ? far_patience_us(g) : 0;
     for (uint32_t i = 0; i < count; i++) pull_from(g, far[i], patience_us + (has_larger_neighbour(g, far[i]) ? FAR_PATIENCE_MS * MS : 0));
@@ -368,7 +368,9 @@ static struct pull_request *request_slot(struct member_pulls *p, uint32_t shard,
 /* A smaller node would evict most of a long answer, after it has needed the memory for all of it. So it gets values for half of the shard's
  * share of its memory, and ghosts for the others. */
 static uint64_t value_bytes_for(const struct gossip *g, const struct member *m) {
-    uint64_t memory = m->replication->room.spill_memory ? m->replication->room.spill_memory : room_of(m) < room_of_self(g) ? room_of(m) : 0;
+    uint64_t memory = m->replication->room.spill_memory    ? m->replication->room.spill_memory
+                      : maxmemory_of(m) < own_maxmemory(g) ? maxmemory_of(m)
+                                                           : 0;
     return gossip_level(g) > LEVEL_FIRST && memory ? memory / g->config.shard_count / 2 + 1 : 0;
 }
 
@@ -431,7 +433,7 @@ static bool goes_in_slices(const struct gossip *g, const struct pull_request *re
 static bool write_answer(struct gossip *g, struct wire_writer *w, struct pull_request *request, uint64_t piece_bytes) {
     struct shard *shard = g->config.shards[request->shard];
     if (g->replication->shards[request->shard].tied_since_us) return false; /* the answer would have a part of a command */
-    if (!shard_view_enter(g, request->shard)) return false;                 /* the peer retries after its timeout */
+    if (!shard_view_try_lock(g, request->shard)) return false;              /* the peer retries after its timeout */
     /* The peer takes a value for valid if this node has it beside its delete. */
     if (g->config.remove_void && shard_has_void(shard)) g->config.remove_void(g->config.applied.self, request->shard);
     struct shard_refinement finer;
@@ -511,7 +513,7 @@ static void refuse_outdated(struct gossip *g, struct member *from) {
 static bool prepare_reading(struct gossip *g, uint32_t s, struct glance *out) {
     struct shard_view *v = &g->replication->shards[s];
     struct shard *shard = g->config.shards[s];
-    if (!shard_view_enter(g, s)) return pull_end(g, v), false;
+    if (!shard_view_try_lock(g, s)) return pull_end(g, v), false;
     *out = shard_glance(shard);
     out->is_unused = !g->own.joined;
     shard_unlock(shard);
@@ -583,7 +585,7 @@ static bool read_last_piece(struct gossip *g, struct wire_reader *r, uint32_t s,
     struct glance glance;
     if (!prepare_reading(g, s, &glance)) return false;
     bool good = merge_read_last_piece(v->pull.received, glance, r, &v->pull.asked);
-    if (good && (!shard_view_enter(g, s) || waits_for_command(g, s))) return pull_end(g, v), false;
+    if (good && (!shard_view_try_lock(g, s) || waits_for_command(g, s))) return pull_end(g, v), false;
     enum status status = good ? begin_merge(g, r, s, from) : STATUS_ERR_MALFORMED;
     pull_end(g, v);
     if (status == STATUS_ERR_STALE) refuse_outdated(g, from);

@@ -67,7 +67,7 @@ void receipts_answer(struct gossip *g, struct wire_reader *r, struct member *fro
     size_t empty = w.body.len;
     for (uint32_t index, count = 0; message_next_shard(g, r, &index);) {
         r->bad = ++count > g->config.shard_count;
-        if (r->bad || !shard_view_enter(g, index)) continue;
+        if (r->bad || !shard_view_try_lock(g, index)) continue;
         uint64_t counter = vclock_get(shard_applied(g->config.shards[index]), from->replica);
         bool has_ghosts = had_add_latest(g, &had, from, index);
         shard_unlock(g->config.shards[index]);

@@ -317,9 +317,9 @@ static inline uint64_t mix(uint64_t a, uint64_t b) {
 /* publish.c: sends own writes. */
 uint64_t publish_dirty(struct gossip *g); /* returns the number of writes sent */
 /* Locks a shard. False: a slow script holds it, so retry later. */
-bool shard_view_enter(struct gossip *g, uint32_t index) MUST_CHECK;
-/* Unlike shard_view_enter, this also succeeds while an answer is being merged (lattice/merging/merging.h). */
-bool shard_view_enter_merging(struct gossip *g, uint32_t index) MUST_CHECK;
+bool shard_view_try_lock(struct gossip *g, uint32_t index) MUST_CHECK;
+/* Unlike shard_view_try_lock, this also succeeds while an answer is being merged (lattice/merging/merging.h). */
+bool shard_view_try_lock_merging(struct gossip *g, uint32_t index) MUST_CHECK;
 void shard_view_prefetch(const struct gossip *g, uint32_t index);
 void pull_slices_tick(struct gossip *g);
 int64_t publish_held(struct gossip *g);      /* shards that are no longer held become dirty again; returns when to call next */
@@ -408,15 +408,15 @@ node_listener points_on_resync;
 /* elsewhere.c */
 int64_t elsewhere_tick(struct gossip *g);
 void elsewhere_heard(struct gossip *g, struct member *m, uint32_t shard); /* the member has applied more */
-uint64_t room_of_self(const struct gossip *g);                            /* maxmemory; UINT64_MAX: this node does not evict */
-uint64_t room_of(const struct member *m);                                 /* maxmemory; UINT64_MAX: no limit, or unknown */
+uint64_t own_maxmemory(const struct gossip *g);                           /* maxmemory; UINT64_MAX: this node does not evict */
+uint64_t maxmemory_of(const struct member *m);                            /* maxmemory; UINT64_MAX: no limit, or unknown */
 bool member_may_hold(const struct member *m);                             /* false if the member will not return with its data */
 bool member_is_away(const struct gossip *g, const struct member *m);
 bool all_evict(const struct gossip *g);
 uint64_t values_pass(const struct gossip *g); /* the last fill pass; 0 if a ghost has arrived since it began */
-void room_send(struct gossip *g, struct member *m, bool asks);
-member_listener room_linked;
-message_reader room_read;
+void maxmemory_send(struct gossip *g, struct member *m, bool asks);
+member_listener maxmemory_linked;
+message_reader maxmemory_read;
 
 /* uses.c */
 int64_t uses_tick(struct gossip *g);

@@ -94,7 +94,7 @@ static uint64_t checksum(struct gossip *g, struct dot step, const struct vclock 
 /* A barrier: takes each shard's lock, so writes that missed the plan have ended. */
 static bool writes_know_plan(struct gossip *g) {
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_view_enter(g, s)) return false;
+        if (!shard_view_try_lock(g, s)) return false;
         shard_unlock(g->config.shards[s]);
     }
     return true;
@@ -251,7 +251,7 @@ static bool go_on_with_step(struct gossip *g) {
     uint64_t bytes = 0;
     assert(t->taking);
     for (; t->shard < g->config.shard_count; t->shard++) {
-        if (bytes >= SMALL_BYTES || !shard_view_enter(g, t->shard)) return false;
+        if (bytes >= SMALL_BYTES || !shard_view_try_lock(g, t->shard)) return false;
         long_hold_begin(g->config.shards[t->shard], 0);
         shard_take_step(g->config.shards[t->shard], t->step);
         bytes += shard_mem_about(g->config.shards[t->shard]);

@@ -134,7 +134,7 @@ static void stable_vector(struct gossip *g, uint32_t s, struct vclock *out) {
 
 static bool remembers(struct gossip *g, uint32_t s) {
     struct shard *shard = g->config.shards[s];
-    if (!shard_view_enter(g, s)) return false;
+    if (!shard_view_try_lock(g, s)) return false;
     bool any = shard_remembers(shard);
     shard_unlock(shard);
     return any;
@@ -272,7 +272,7 @@ static void forget_early(struct gossip *g, uint32_t s, unsigned press) {
     vclock_fini(&among);
 }
 
-static uint64_t limit_of(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : room_of_self(g); }
+static uint64_t limit_of(const struct gossip *g) { return gossip_spill_memory(g) ? gossip_spill_memory(g) : own_maxmemory(g); }
 
 /* After a partition, a full node deletes a counter for each one that it pulls. The resets stay until the member has pulled that shard too.
  * So a node that is beyond its limit does not run ahead of the member. Both may be beyond theirs, so neither stops altogether. */
@@ -294,7 +294,7 @@ static void give_up_members(struct gossip *g) {
     for (uint32_t i = 0; i < g->known_count && members_have_majority(g); i++) {
         struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified || member_status_of(g, m) != MEMBER_DOWN) continue;
-        if (g->now.mono_us - m->heard_us < g->config.down_ms * MS || (!m->replaced && room_of(m) > room_of_self(g))) continue;
+        if (g->now.mono_us - m->heard_us < g->config.down_ms * MS || (!m->replaced && maxmemory_of(m) > own_maxmemory(g))) continue;
         gossip_note(g, "member %s is declared gone before gossip-gone-ms, since its bookkeeping takes too much memory",
                     member_name(m).text);
         g->stats.members_given_up++;
@@ -324,7 +324,7 @@ static bool compact_resets(struct gossip *g) {
     uint64_t most = limit_of(g);
     uint64_t before = memory ? atomic_load(&memory->stuck_bytes) : 0;
     for (uint32_t s = 0; before && s < g->config.shard_count; s++) {
-        if (!shard_view_enter(g, s)) continue;
+        if (!shard_view_try_lock(g, s)) continue;
         shard_compact_resets(g->config.shards[s], most / COMPACT_PART / g->config.shard_count);
         shard_unlock(g->config.shards[s]);
     }
@@ -362,7 +362,7 @@ static void forget_in(struct gossip *g, uint32_t s, bool all_there, unsigned pre
     else
         shard_view_look(g, s);
     resync_note_stable(g, s, &stable);
-    if (shard_view_enter(g, s)) {
+    if (shard_view_try_lock(g, s)) {
         if (all_there && grace_stable(g, g->config.shards[s], &stable))
             g->replication->shards[s].resets_us = 0;
         else if (early)

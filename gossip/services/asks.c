@@ -159,7 +159,7 @@ static bool write_told(struct gossip *g, struct wire_writer *w, const struct ask
     struct shard *shard = g->config.shards[key->shard];
     message_begin(g, w, MESSAGE_TOLD);
     wire_u64(w, key->number);
-    bool entered = shard_view_enter(g, key->shard), tells = entered && !shard_has_ghosts(shard, key->key_hash);
+    bool entered = shard_view_try_lock(g, key->shard), tells = entered && !shard_has_ghosts(shard, key->key_hash);
     wire_u64(w, atomic_load(&g->replication->points.last));
     size_t before = w->body.len;
     if (tells) shard_write_key(shard, w, key->key_hash);

@@ -66,7 +66,7 @@ static struct gossip *enter(struct before_stop *p) {
 
 /* Copies the shard's vector, which unlike its view has unsent writes. Falls back to the view while a slow script holds the shard. */
 static void copy_applied(struct gossip *g, uint32_t s, struct vclock *out) {
-    bool entered = shard_view_enter_merging(g, s);
+    bool entered = shard_view_try_lock_merging(g, s);
     vclock_replace(out, entered ? shard_applied(g->config.shards[s]) : &g->replication->shards[s].applied);
     if (entered) shard_unlock(g->config.shards[s]);
 }
@@ -148,7 +148,7 @@ static uint64_t count_unconfirmed(const struct before_stop *p, uint32_t s, const
 }
 
 static uint64_t without_expiring(struct gossip *g, uint32_t s, uint64_t own) {
-    if (!shard_view_enter_merging(g, s)) return own;
+    if (!shard_view_try_lock_merging(g, s)) return own;
     uint64_t to_keep = shard_own_to_keep(g->config.shards[s]);
     shard_unlock(g->config.shards[s]);
     return to_keep < own ? to_keep : own;
@@ -178,7 +178,7 @@ static bool may_fetch(const struct gossip *g, const struct member *m) {
 static bool fetches_for_region(const struct gossip *g, const struct member *m) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *other = g->members[i];
-        bool comes_first = room_of(other) != room_of(m) ? room_of(other) > room_of(m) : other->id.node < m->id.node;
+        bool comes_first = maxmemory_of(other) != maxmemory_of(m) ? maxmemory_of(other) > maxmemory_of(m) : other->id.node < m->id.node;
         if (comes_first && may_fetch(g, other) && speaks(g, other) && strcmp(other->region, m->region) == 0) return false;
     }
     return may_fetch(g, m);
@@ -194,7 +194,7 @@ static bool all_are_full(const struct gossip *g) {
 }
 
 static void keep_values_here(struct gossip *g, uint32_t s, struct dot_set *dots) {
-    if (!dots->count || !shard_view_enter(g, s)) return;
+    if (!dots->count || !shard_view_try_lock(g, s)) return;
     shard_drop_lacked(g->config.shards[s], dots);
     shard_unlock(g->config.shards[s]);
 }
@@ -283,7 +283,7 @@ struct before_stop_news before_stop_look(struct before_stop *p) {
         const struct member *m = g->known[i];
         has_peers = has_peers || member_may_hold(m);
         if (!member_counts(m) || m->unidentified) continue;
-        news.unlimited = news.unlimited || (room_of(m) == UINT64_MAX && !(ghosts_travel(g) && holdings_are_partial(g, m)));
+        news.unlimited = news.unlimited || (maxmemory_of(m) == UINT64_MAX && !(ghosts_travel(g) && holdings_are_partial(g, m)));
     }
     publish_hold_nothing(g);
     if (has_peers) news.unconfirmed = compare_shards(p, lacks);

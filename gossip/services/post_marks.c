@@ -44,7 +44,7 @@ void post_marks_begin_batch(struct gossip *g, struct wire_writer *w) {
 static bool put_mark(struct gossip *g, uint32_t shard, struct buf *out) {
     uint64_t counter = g->replication->shards[shard].published;
     if (g->replication->shards[shard].held || lanes_marks(&g->replication->publish.dirty, shard / 64) >> shard % 64 & 1) {
-        if (!shard_view_enter(g, shard)) return false;
+        if (!shard_view_try_lock(g, shard)) return false;
         counter = shard_own(g->config.shards[shard]);
         shard_unlock(g->config.shards[shard]);
     }
@@ -83,7 +83,7 @@ struct held_posts {
 
 static bool has_applied(struct gossip *g, uint32_t shard, uint32_t replica, uint64_t counter) {
     if (vclock_get(&g->replication->shards[shard].applied, replica) >= counter) return true;
-    if (!shard_view_enter(g, shard)) return false;
+    if (!shard_view_try_lock(g, shard)) return false;
     bool has = vclock_get(shard_applied(g->config.shards[shard]), replica) >= counter;
     shard_unlock(g->config.shards[shard]);
     return has;

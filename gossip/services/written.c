@@ -83,8 +83,8 @@ bool gossip_lists_writes(const struct gossip *g) { return atomic_load_explicit(&
 
 static bool may_evict_writes(const struct gossip *g) {
     if (g->services->written.evicted) return true;
-    if (room_of_self(g) == UINT64_MAX || !gossip_may_evict_unsent(g) || gossip_company_traits(g) & COMPANY_UNMET) return false;
-    return gossip_company(g) != COMPANY_LARGEST || (g->config.memory && atomic_load(&g->config.memory->bytes) > room_of_self(g) / 2);
+    if (own_maxmemory(g) == UINT64_MAX || !gossip_may_evict_unsent(g) || gossip_company_traits(g) & COMPANY_UNMET) return false;
+    return gossip_company(g) != COMPANY_LARGEST || (g->config.memory && atomic_load(&g->config.memory->bytes) > own_maxmemory(g) / 2);
 }
 
 /* A shard's lock orders `lists` and `unlisted`: a write that missed the flag is covered by the counter. */
@@ -95,7 +95,7 @@ void written_tick(struct gossip *g) {
         l->unlisted = mem_zero(g->config.shard_count, sizeof *l->unlisted);
         atomic_store(&l->lists, true);
     }
-    for (; l->shards < g->config.shard_count && shard_view_enter(g, l->shards); l->shards++) {
+    for (; l->shards < g->config.shard_count && shard_view_try_lock(g, l->shards); l->shards++) {
         l->unlisted[l->shards] = shard_own(g->config.shards[l->shards]);
         shard_unlock(g->config.shards[l->shards]);
     }
@@ -148,7 +148,7 @@ static void join_close(const struct gossip *g, struct written *w, uint64_t gap) 
 static bool is_current(const struct gossip *g, const struct listed *l) { return dot_replica(l->dots.first) == g->config.self_index; }
 
 static bool would_be_evicted(const struct member *m, const struct written *w, const struct listed *l) {
-    return w && m->far_state.declines_values && w->bytes - l->bytes >= room_of(m);
+    return w && m->far_state.declines_values && w->bytes - l->bytes >= maxmemory_of(m);
 }
 
 static bool is_held(const struct gossip *g, const struct member *m, const struct written *w, const struct listed *l) {

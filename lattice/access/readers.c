@@ -12,13 +12,13 @@ void shard_set_reader_slots(struct shard *shard, const struct lanes *slots) {
     shard->latch = (struct latch){.slots = slots->words + shard->index, .stride = slots->stride, .count = slots->count};
 }
 
-bool shard_enter(struct shard *shard, unsigned reader) {
+bool shard_try_begin_read(struct shard *shard, unsigned reader) {
     if (!latch_is_open(&shard->latch) || !latch_enter(&shard->latch, reader)) return false;
     note_reader(shard);
     return true;
 }
 
-void shard_leave(struct shard *shard, unsigned reader) {
+void shard_end_read(struct shard *shard, unsigned reader) {
     note_reader(NULL);
     latch_leave(&shard->latch, reader);
 }

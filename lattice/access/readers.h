@@ -15,8 +15,8 @@
 void shard_set_reader_slots(struct shard *shard, const struct lanes *slots);
 
 /* The functions down to shard_contention need no lock. */
-bool shard_enter(struct shard *shard, unsigned reader) MUST_CHECK; /* false: the shard is closed */
-void shard_leave(struct shard *shard, unsigned reader);
+bool shard_try_begin_read(struct shard *shard, unsigned reader) MUST_CHECK; /* false: the shard is closed */
+void shard_end_read(struct shard *shard, unsigned reader);
 /* Notes a read of a closed shard. True if the one before was of the same key, by another reader. */
 bool shard_is_hot(struct shard *shard, unsigned reader, uint64_t key_hash);
 /* Opens the shard to readers. False: the lock was still taken at `until_us` (monotonic clock). */

@@ -168,9 +168,9 @@ static void write_part(struct node *node, struct versions all, const struct fres
     for (size_t i = 0; i < all.count; i++) {
         if (version_part(&all.at[i]) != fresh->part) continue;
         shard_remove_field(shard, node->code.key, KEY_HASH, all.at[i].field, now_ms);
-        stamps_note_field(node, all.at[i].field, now_ms, news);
+        cluster_facts_note_field(node, all.at[i].field, now_ms, news);
     }
-    stamps_note_field(node, buf_bytes(&field), now_ms, news); /* last, so that it is later than the floors */
+    cluster_facts_note_field(node, buf_bytes(&field), now_ms, news); /* last, so that it is later than the floors */
     buf_fini(&field);
     buf_fini(&value);
 }
@@ -188,7 +188,7 @@ static void shared_users_write(struct shared_users *s, struct bytes name, const 
     for (enum user_part part = 0; part < USER_PARTS; part++) {
         if (!((parts | ~m.parts) >> part & 1)) continue;
         uint64_t id = rng_mix(&(uint64_t){node->clock.entropy(node->clock.self) + s->hash});
-        struct fresh_version fresh = {name, part, stamps_version_id(node, id, now_ms), m.deaths + !user, user};
+        struct fresh_version fresh = {name, part, cluster_facts_version_id(node, id, now_ms), m.deaths + !user, user};
         write_part(node, all, &fresh, now_ms, &news);
     }
     routing_broadcast(s->host, &news);

@@ -41,17 +41,17 @@ struct leader_serving {
 };
 
 struct served_node {
-    struct downstream peer; /* must be first */
-    struct share share;     /* zero until its first session */
-    uint64_t unseen_busy;   /* BUSY items without a BUSY_SEEN */
-    uint64_t busy_at;       /* peer.messages at the first of them */
+    struct downstream peer;        /* must be first */
+    struct served_sessions served; /* zero until its first session */
+    uint64_t unseen_busy;          /* BUSY items without a BUSY_SEEN */
+    uint64_t busy_at;              /* peer.messages at the first of them */
 };
 
 static struct leader_serving *serving_of(struct node_runner *r) { return (void *)((char *)r - offsetof(struct leader_serving, runner)); }
 
-static void log_outcome(struct share *share, const struct session *s, struct bytes outcome) {
+static void log_outcome(struct served_sessions *served, const struct session *s, struct bytes outcome) {
     (void)s;
-    if (outcome.len) batch_put(&serving_of(share->runner)->outcomes, PART_OUTCOME, outcome);
+    if (outcome.len) batch_put(&serving_of(served->runner)->outcomes, PART_OUTCOME, outcome);
 }
 
 static void tell_busy(struct node_runner *r, enum busy busy) {
@@ -71,21 +71,21 @@ static void take_busy_seen(struct downstreams *peers, struct downstream *peer, e
     (void)peers;
     if (item != ITEM_BUSY_SEEN) unpack_fail(u);
     n->unseen_busy -= n->unseen_busy > 0;
-    share_drop_long_requests(&n->share); /* the downstream has refused those that it was still sending */
+    served_drop_long_requests(&n->served); /* the downstream has refused those that it was still sending */
 }
 
 static bool run_items(struct downstreams *peers, struct downstream *peer, const struct session_items *items) {
     struct served_node *n = (struct served_node *)peer;
-    if (!n->share.whole) n->share = (struct share){.runner = &((struct leader_serving *)peers)->runner, .whole = peer};
-    fifo_add(&n->share.runner->shares, &n->share.link, &n->share);
-    n->share.drops_requests = n->unseen_busy && peer->messages > n->busy_at;
-    return share_take(&n->share, items);
+    if (!n->served.whole) n->served = (struct served_sessions){.runner = &((struct leader_serving *)peers)->runner, .whole = peer};
+    fifo_add(&n->served.runner->served_list, &n->served.link, &n->served);
+    n->served.drops_requests = n->unseen_busy && peer->messages > n->busy_at;
+    return served_take(&n->served, items);
 }
 
 static void retire(struct downstreams *peers, struct downstream *peer) {
     struct served_node *n = (struct served_node *)peer;
     (void)peers;
-    if (n->share.whole) share_fini(&n->share);
+    if (n->served.whole) served_fini(&n->served);
     downstream_free(peer);
 }
 
@@ -94,10 +94,10 @@ static int64_t leader_serving_step(struct leader_serving *l, struct mailbox *mai
     for (struct downstream *peer = l->downstreams.first; peer; peer = peer->next) downstream_count_unsent(peer);
     if (mail) downstreams_take_mail(&l->downstreams, mail);
     int64_t due_us = node_runner_step(&l->runner, now_us);
-    for (const struct fifo_link *link = l->runner.shares.first; link; link = link->behind) {
-        struct share *share = link->item;
-        buf_pour(&share->out, &share->whole->out);
-        share_count_unsent(share);
+    for (const struct fifo_link *link = l->runner.served_list.first; link; link = link->behind) {
+        struct served_sessions *served = link->item;
+        buf_pour(&served->out, &served->whole->out);
+        served_count_unsent(served);
     }
     return due_us;
 }

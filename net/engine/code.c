@@ -67,7 +67,7 @@ static bool set(struct call *call, uint32_t index, void *arg) {
     struct access *a = arg;
     (void)index;
     shard_set_field(shard_of(call), call->node->code.key, buf_bytes(&a->field), a->text, call->now_ms);
-    stamps_note_field(call->node, buf_bytes(&a->field), call->now_ms, &a->news);
+    cluster_facts_note_field(call->node, buf_bytes(&a->field), call->now_ms, &a->news);
     return true;
 }
 
@@ -127,7 +127,7 @@ static bool remove_one(struct call *call, uint32_t index, void *arg) {
 static bool remove_named(struct call *call, uint32_t index, void *arg) {
     struct access *a = arg;
     remove_one(call, index, a);
-    if (a->found) stamps_note_field(call->node, buf_bytes(&a->field), call->now_ms, &a->news);
+    if (a->found) cluster_facts_note_field(call->node, buf_bytes(&a->field), call->now_ms, &a->news);
     return true;
 }
 
@@ -145,7 +145,7 @@ static bool remove_all(struct call *call, uint32_t index, void *arg) {
         remove_one(call, index, a);
     }
     a->found = names.len > 0;
-    stamps_note_flush(call->node, (uint8_t)a->kind, call->now_ms, &a->news);
+    cluster_facts_note_flush(call->node, (uint8_t)a->kind, call->now_ms, &a->news);
     buf_fini(&names);
     return true;
 }
@@ -177,7 +177,7 @@ void code_flush_shard(struct call *call, uint32_t index) {
     struct buf kept = {0};
     struct scratch scratch;
     size_t at = 0;
-    uint64_t order_clock = stamps_flush_begins(call->node, index, call->now_ms);
+    uint64_t order_clock = cluster_facts_flush_begins(call->node, index, call->now_ms);
     const struct key *key = index == call->node->code.shard ? find(call) : NULL;
     for (const struct field *field; key && (field = key_field_next(key, KEY_HASH, &at));) {
         put_field(&kept, field_name(field));
@@ -188,6 +188,6 @@ void code_flush_shard(struct call *call, uint32_t index) {
         struct bytes name = take_field(&left);
         shard_set_field(shard, call->node->code.key, name, take_field(&left), call->now_ms);
     }
-    stamps_flush_ends(call->node, order_clock, call->now_ms);
+    cluster_facts_flush_ends(call->node, order_clock, call->now_ms);
     buf_fini(&kept);
 }

@@ -204,7 +204,7 @@ bool call_would_exceed(struct call *call, size_t start, uint64_t more) {
     size_t most = call->session ? call->session->host->out_bytes_max : REPLY_BYTES_MAX;
     bool is_within = more <= most && call->out->len - start <= most - more;
     /* A transaction is done as a whole, whatever becomes of its replies. */
-    if (is_within && more > RESP_SHORT_BYTES && !call->in_transaction && more > fitting_room(call)) fitting_refuse(call, more);
+    if (is_within && more > RESP_SHORT_BYTES && !call->in_transaction && more > reply_limit_bytes(call)) reply_limit_refuse(call, more);
     if (is_within && !(call->session && resp_guard.is_refused)) return false;
     call->out->len = start;
     resp_error(call->out, "ERR the reply would exceed client-output-buffer-limit");

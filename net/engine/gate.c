@@ -371,7 +371,8 @@ static bool sharing_run(struct call *call) {
     unsigned reader = call->session->worker->reader;
     uint32_t index = command_shard_of_one(call);
     struct shard *shard = call->node->shards[index];
-    if (!shard_enter(shard, reader) && !(shard_is_hot(shard, reader, call->first_ref.hash) && node_open(call->node, index, reader)))
+    if (!shard_try_begin_read(shard, reader) &&
+        !(shard_is_hot(shard, reader, call->first_ref.hash) && node_open(call->node, index, reader)))
         return false;
     bool runs = !call->session->tracking && !needs_preparing(call) && needs_no_step(call, index);
     if (runs) {
@@ -379,7 +380,7 @@ static bool sharing_run(struct call *call) {
         call->command->handler(call);
         if (call->node->logs) node_note_read(call->node, index);
     }
-    shard_leave(shard, reader);
+    shard_end_read(shard, reader);
     return runs;
 }
 
@@ -406,7 +407,7 @@ static OUTLINED void finish_all(struct call *call) {
 
 static _Thread_local const struct call *running;
 
-void gate_sign_removal(struct removed_key *one) {
+void gate_note_removal(struct removed_key *one) {
     const struct session *s = running ? running->session : NULL;
     struct bytes user = !s ? bytes_str("") : s->import_mode ? bytes_str("(import)") : s->login.account->name;
     if (running) one->command = (uint16_t)(1 + command_number(running->command));
@@ -463,9 +464,9 @@ static INLINED void run(struct call *call, void (*go)(struct call *call)) {
 }
 
 void gate_run(struct call *call) {
-    if (call->session) fitting_begin(call);
+    if (call->session) reply_limit_begin(call);
     run(call, lock_and_pass);
-    if (call->session) fitting_end(call);
+    if (call->session) reply_limit_end(call);
 }
 
 void gate_run_locked(struct call *call) { run(call, pass); }

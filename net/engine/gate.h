@@ -27,7 +27,7 @@ enum verdict gate_gather(struct call *waiter, const struct call *calls, size_t c
 void gate_look_ahead(struct session *s, const struct command *c, const struct bytes *argv, size_t argc, uint64_t position);
 /* True if writes are refused because the write-ahead log has failed. The error was appended. */
 bool gate_disk_failed(struct call *call);
-void gate_sign_removal(struct removed_key *one);                /* for removal_counts.sign */
+void gate_note_removal(struct removed_key *one);                /* for removal_counts.sign */
 enum verdict gate_refuse(struct call *call, const char *error); /* replies with the error, and returns GATE_REFUSE */
 
 #endif

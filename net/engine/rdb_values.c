@@ -34,13 +34,13 @@ bool call_may_expire_fields(struct call *call, const struct shard *shard) {
 
 struct reading {
     struct call *call;
-    size_t work; /* see fitting_take */
+    size_t work; /* see reply_limit_reserve */
     bool is_refused;
 };
 
 static bool take_memory(void *arg, size_t bytes) {
     struct reading *r = arg;
-    r->is_refused = r->is_refused || !fitting_take(r->call, &r->work, bytes);
+    r->is_refused = r->is_refused || !reply_limit_reserve(r->call, &r->work, bytes);
     return !r->is_refused;
 }
 
@@ -50,7 +50,7 @@ bool restore_read(struct call *call, struct bytes dump, struct rdb_value *value,
         resp_error(call->out, "ERR DUMP payload version or checksum are wrong");
     } else if (!rdb_read_within(dump, (struct rdb_quota){take_memory, &r}, value)) {
         if (!r.is_refused) resp_error(call->out, "ERR Bad data format");
-        fitting_give(call, r.work);
+        reply_limit_release(call, r.work);
     } else {
         *work = r.work;
         return true;

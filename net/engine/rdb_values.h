@@ -10,7 +10,7 @@
 enum dump_reader { DUMP_FOR_REDIS, DUMP_FOR_NODES };
 /* `out` must be empty. Returns false if this release does not know the type. */
 bool dump_value(const struct rdb_key *key, enum dump_reader reader, struct buf *out) MUST_CHECK;
-/* False: an error was appended. Else the caller frees the value, and passes *work to fitting_give. */
+/* False: an error was appended. Else the caller frees the value, and passes *work to reply_limit_release. */
 bool restore_read(struct call *call, struct bytes dump, struct rdb_value *value, size_t *work) MUST_CHECK;
 /* Ask before writing a field with an expiry: nodes of format level 1 would show it for ever. False: the command waits for the level of a
  * new node, or an error was appended. */

@@ -30,26 +30,26 @@ static size_t room_beside(const struct call *call, size_t others) {
     return is_remote ? room / FORWARDED_COPIES : room;
 }
 
-size_t fitting_room(const struct call *call) {
+size_t reply_limit_bytes(const struct call *call) {
     if (!call->session || !resp_guard.out) return UNLIMITED;
     size_t room = room_beside(call, sub_or_zero(front_of(call)->quota.bytes, resp_guard.claimed));
     return room > RESP_SHORT_BYTES ? room : RESP_SHORT_BYTES;
 }
 
-void fitting_refuse(const struct call *call, uint64_t bytes) {
+void reply_limit_refuse(const struct call *call, uint64_t bytes) {
     resp_guard.is_refused = true;
     if (bytes <= room_beside(call, 0)) atomic_fetch_add(&front_of(call)->quota.shortages, 1);
 }
 
 /* Reallocation briefly needs both buffers. So the last one happens at a third of the limit: untouched pages take no memory. */
-bool fitting_grow(struct buf *out, size_t more) {
+bool reply_limit_grow(struct buf *out, size_t more) {
     const struct call *call = resp_guard.arg;
     atomic_size_t *total = &front_of(call)->quota.bytes;
     size_t need = out->len + more, seen = *total, room, cap;
     do {
         room = resp_guard.start + room_beside(call, sub_or_zero(seen, resp_guard.claimed));
         if (need > room) {
-            fitting_refuse(call, need - resp_guard.start);
+            reply_limit_refuse(call, need - resp_guard.start);
             return false;
         }
         cap = min_u64(room, need + out->len / 2 + 64);
@@ -62,7 +62,7 @@ bool fitting_grow(struct buf *out, size_t more) {
 
 static size_t counted(size_t work) { return sub_or_zero(work, RESP_SHORT_BYTES); }
 
-bool fitting_take(struct call *call, size_t *work, size_t bytes) {
+bool reply_limit_reserve(struct call *call, size_t *work, size_t bytes) {
     const struct session *s = call->session;
     size_t more = counted(*work + bytes) - counted(*work);
     if (s && more) {
@@ -80,7 +80,7 @@ bool fitting_take(struct call *call, size_t *work, size_t bytes) {
     return true;
 }
 
-void fitting_give(const struct call *call, size_t work) {
+void reply_limit_release(const struct call *call, size_t work) {
     if (call->session && counted(work)) atomic_fetch_sub(&front_of(call)->quota.bytes, counted(work));
 }
 
@@ -96,7 +96,7 @@ static void put_refusal(struct call *call) {
 }
 
 /* From now on the connection counts the buffer, by its capacity. */
-void fitting_settle(struct call *call) {
+void reply_limit_settle(struct call *call) {
     struct buf *out = call->out;
     if (resp_guard.is_refused) out->len = resp_guard.start;
     if (resp_guard.is_refused && !call->session->wait.parked) put_refusal(call);

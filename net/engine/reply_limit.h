@@ -9,25 +9,25 @@
 
 #include "core/hot.h"
 
-bool fitting_grow(struct buf *out, size_t more);
-void fitting_settle(struct call *call);
+bool reply_limit_grow(struct buf *out, size_t more);
+void reply_limit_settle(struct call *call);
 
-/* Each call with a session runs between fitting_begin and fitting_end. */
-static inline void fitting_begin(struct call *call) {
-    resp_guard = (struct resp_guard){.out = call->out, .start = call->out->len, .grow = fitting_grow, .arg = call};
+/* Each call with a session runs between reply_limit_begin and reply_limit_end. */
+static inline void reply_limit_begin(struct call *call) {
+    resp_guard = (struct resp_guard){.out = call->out, .start = call->out->len, .grow = reply_limit_grow, .arg = call};
 }
-static inline void fitting_end(struct call *call) {
+static inline void reply_limit_end(struct call *call) {
     resp_guard.out = NULL;
-    if (unlikely(resp_guard.claimed || resp_guard.is_refused)) fitting_settle(call);
+    if (unlikely(resp_guard.claimed || resp_guard.is_refused)) reply_limit_settle(call);
 }
 
 /* Returns the maximum length of the call's reply, for commands that measure it first or collect it elsewhere. */
-size_t fitting_room(const struct call *call);
-void fitting_refuse(const struct call *call, uint64_t bytes); /* `bytes`: the length that the reply would have */
+size_t reply_limit_bytes(const struct call *call);
+void reply_limit_refuse(const struct call *call, uint64_t bytes); /* `bytes`: the length that the reply would have */
 
 /* Counts memory that a handler is about to allocate besides its reply, and adds it to *work, which starts as 0. False: it does not fit, and
  * the error was appended. A transaction or script that writes is not refused, since it would be left half done. */
-bool fitting_take(struct call *call, size_t *work, size_t bytes) MUST_CHECK;
-void fitting_give(const struct call *call, size_t work);
+bool reply_limit_reserve(struct call *call, size_t *work, size_t bytes) MUST_CHECK;
+void reply_limit_release(const struct call *call, size_t work);
 
 #endif

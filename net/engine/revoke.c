@@ -94,7 +94,7 @@ bool place_refuses_write(const struct call *call, const struct place *place) {
     if (!call->session) return true;
     atomic_fetch_add_explicit(&host_front(call->session->host)->revoked_writes, 1, memory_order_relaxed);
     uint64_t stamp = revoked_find(place->shard, place->ref.hash)->stamp; /* an import's does not tell the time */
-    if (owner_of_clock(stamp) != OWNER_IMPORT) sign_revoked_write(call, database_shown(place->ref.name), (int64_t)(stamp >> 16));
+    if (owner_of_clock(stamp) != OWNER_IMPORT) doctor_note_revoked_write(call, database_shown(place->ref.name), (int64_t)(stamp >> 16));
     return true;
 }
 

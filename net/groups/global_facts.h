@@ -11,15 +11,15 @@
 #include "net/node/cluster_facts.h"
 
 /* Bucket 0 holds the order of databases. Purges come last, since a new node needs its users first. */
-#define FACTS_BOOK_BUCKETS 256U
-#define FACTS_BUCKETS (FACTS_BOOK_BUCKETS + PURGES_BUCKETS)
+#define FACT_SET_BUCKETS 256U
+#define FACTS_BUCKETS (FACT_SET_BUCKETS + PURGES_BUCKETS)
 #define FACTS_BATCH_BYTES (128U << 10)
 
 struct sums {
     uint64_t of[FACTS_BUCKETS];
-    size_t bytes[FACTS_BOOK_BUCKETS]; /* size of each bucket's facts */
-    size_t count;                     /* facts in node->code */
-    bool is_marked;                   /* node->code has the mark */
+    size_t bytes[FACT_SET_BUCKETS]; /* size of each bucket's facts */
+    size_t count;                   /* facts in node->code */
+    bool is_marked;                 /* node->code has the mark */
 };
 
 /* For the command PURGE, which holds the shard of the purges. */
@@ -31,8 +31,8 @@ void facts_pack_floor(struct node *node, struct buf *out);
 /* Joins packed facts into the hidden keys, and adds the size of the new ones to *news_bytes. Skips malformed facts. Call node_flush
  * afterwards. */
 bool facts_join(struct node *node, struct bytes facts, size_t *news_bytes) MUST_CHECK;
-/* Computes the sums of a book, and settles its facts. With `marks` the book gets the mark. */
-bool facts_sum_book(struct node *node, enum book_kind kind, bool marks, struct sums *sums) MUST_CHECK;
+/* Computes the sums of a set, and settles its facts. With `marks` the set gets the mark. */
+bool facts_sum_set(struct node *node, enum fact_set_kind kind, bool marks, struct sums *sums) MUST_CHECK;
 /* Cheap, and needs no shard. purges_share must have been called. */
 void facts_sum_purges(struct node *node, struct sums *sums);
 /* Packs about FACTS_BATCH_BYTES of facts from the wanted buckets, starting at *next, and advances *next. */

@@ -243,9 +243,9 @@ static bool sum_books(struct global_state *c, bool at_once) {
     uint64_t changes = atomic_load(&c->node->code.changes) + 1;
     bool is_due = changes != c->summed_changes && (at_once || c->now_us >= c->sums_due_us);
     bool marks = c->is_informed && (c->sums.is_marked || node_write_count(c->node));
-    if (!facts_sum_book(c->node, BOOK_ORDER, marks, &c->sums)) return false;
+    if (!facts_sum_set(c->node, FACT_SET_ORDER, marks, &c->sums)) return false;
     if (!is_due && (c->sums.is_marked || !marks)) return true;
-    if (!facts_sum_book(c->node, BOOK_CODE, marks, &c->sums)) return false;
+    if (!facts_sum_set(c->node, FACT_SET_CODE, marks, &c->sums)) return false;
     c->summed_changes = changes;
     c->sums_due_us = c->now_us + LOOK_US_A_FACT * (int64_t)c->sums.count;
     return true;

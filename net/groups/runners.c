@@ -10,7 +10,7 @@
 #define QUEUED_BYTES_MAX (32U << 20)
 #define CHANGES_BYTES_MAX (1U << 20) /* beyond it, FLUSHED stands for them */
 #define KEPT_BYTES (16U << 10)
-#define KEPT_REPLY_BYTES (512U << 10) /* of all shares of a downstream */
+#define KEPT_REPLY_BYTES (512U << 10) /* of all sessions of a downstream */
 
 /* A reply carries the messages that its script or transaction has published, and subscribers expect them in the order of the writes. So
  * each such message draws a **sequence number** while its shards are locked, and the replies of all runners (runners.h) leave in that order.
@@ -24,9 +24,9 @@ struct ordered_replies {
     _Atomic uint64_t last_seq;
 };
 
-/* The sequence numbers of one share. Starts as {0}. */
+/* The sequence numbers of one served_sessions. Starts as {0}. */
 struct seqs {
-    struct buf drawn;       /* (offset in the share's `out`, sequence number)* */
+    struct buf drawn;       /* (offset in the served sessions' `out`, sequence number)* */
     _Atomic uint64_t first; /* of `drawn`; 0: none */
     uint64_t last_added;
 };
@@ -43,26 +43,27 @@ static void append(struct waiting_replies *w, struct downstream *whole, struct b
     atomic_fetch_add(&whole->unsent.bytes, (int64_t)items.len);
 }
 
-/* In the share's thread. */
-static void ordered_replies_draw(struct ordered_replies *all, const struct share *share, struct seqs *t) {
+/* In the served sessions' thread. */
+static void ordered_replies_draw(struct ordered_replies *all, const struct served_sessions *served, struct seqs *t) {
     uint64_t seq = atomic_fetch_add(&all->last_seq, 1) + 1;
     if (!t->drawn.len) atomic_store(&t->first, seq);
-    pack_number(&t->drawn, share->out.len);
+    pack_number(&t->drawn, served->out.len);
     pack_number(&t->drawn, seq);
 }
 
-/* Copies the share's `out`, and takes its sequence numbers and relayed writes. */
-static void ordered_replies_add(struct ordered_replies *all, const struct share *share, struct seqs *t, struct relayed_writes **relayed) {
+/* Copies the served sessions' `out`, and takes its sequence numbers and relayed writes. */
+static void ordered_replies_add(struct ordered_replies *all, const struct served_sessions *served, struct seqs *t,
+                                struct relayed_writes **relayed) {
     struct unpacker seqs = {buf_bytes(&t->drawn), false};
     struct waiting_replies **at = &all->first;
-    for (size_t from = 0, to; from < share->out.len; from = to) {
-        to = unpack_more(&seqs) ? unpack_number(&seqs) : share->out.len;
+    for (size_t from = 0, to; from < served->out.len; from = to) {
+        to = unpack_more(&seqs) ? unpack_number(&seqs) : served->out.len;
         while (*at && (*at)->seq <= t->last_added) at = &(*at)->next;
         if (to > from) {
             struct waiting_replies *w = mem_alloc(sizeof *w);
             *w = (struct waiting_replies){*at, t->last_added, .relayed = *relayed};
             *relayed = NULL;
-            append(*at = w, share->whole, bytes_of(share->out.data + from, to - from));
+            append(*at = w, served->whole, bytes_of(served->out.data + from, to - from));
         }
         if (unpack_more(&seqs)) t->last_added = unpack_number(&seqs);
     }
@@ -89,8 +90,8 @@ static void ordered_replies_note_change(struct ordered_replies *all, struct down
     if (w) append(w, whole, item);
 }
 
-struct group_share {
-    struct share base; /* must be first */
+struct group_served {
+    struct served_sessions base; /* must be first */
     bool has_failed, has_ended;
     /* These four go with the replies in base.out. */
     bool has_written;
@@ -103,14 +104,14 @@ struct group_share {
     struct buf changes; /* (key-hash item)*, while base.is_tracking. The hash 0 stands for all keys */
 };
 
-struct group_shares {
+struct group_served_list {
     struct ordered_replies replies;
-    struct group_share *at[]; /* by runner; each may be NULL */
+    struct group_served *at[]; /* by runner; each may be NULL */
 };
 
 struct batch {
     struct fifo_link link;
-    struct group_share *share;
+    struct group_served *served;
     struct session_items items;
     uint8_t bytes[];
 };
@@ -148,13 +149,13 @@ bool runners_are_full(const struct runners *all) {
     return atomic_load(&all->bytes) >= queues_limit(&all->host->node->queues, QUEUE_STREAMS, QUEUED_BYTES_MAX);
 }
 
-static void put_batch(struct group_runner *r, struct group_share *share, const struct session_items *items) {
+static void put_batch(struct group_runner *r, struct group_served *served, const struct session_items *items) {
     struct batch *b = mem_alloc(sizeof *b + items->bytes.len);
-    *b = (struct batch){.share = share, .items = *items};
+    *b = (struct batch){.served = served, .items = *items};
     b->items.bytes.data = items->bytes.len ? memcpy(b->bytes, items->bytes.data, items->bytes.len) : NULL;
     forwarded_scripts_keep(items->scripts);
-    share->sent_stage = items->stage;
-    atomic_fetch_add(&share->batches, 1);
+    served->sent_stage = items->stage;
+    atomic_fetch_add(&served->batches, 1);
     pthread_mutex_lock(&r->lock);
     fifo_add(&r->batches, &b->link, b);
     count_queued(r, r->bytes + sizeof *b + b->items.bytes.len);
@@ -162,7 +163,7 @@ static void put_batch(struct group_runner *r, struct group_share *share, const s
     runner_wake(&r->node.base);
 }
 
-static bool must_wait(const struct batch *b) { return share_has_aside(&b->share->base, &b->items.session); }
+static bool must_wait(const struct batch *b) { return served_has_aside(&b->served->base, &b->items.session); }
 
 static struct batch *take_batch(struct group_runner *r) {
     pthread_mutex_lock(&r->lock);
@@ -171,48 +172,48 @@ static struct batch *take_batch(struct group_runner *r) {
     struct batch *b = link ? fifo_remove(&r->batches, link) : NULL;
     if (b) count_queued(r, r->bytes - sizeof *b - b->items.bytes.len);
     pthread_mutex_unlock(&r->lock);
-    if (b) fifo_add(&r->node.shares, &b->share->base.link, b->share);
+    if (b) fifo_add(&r->node.served_list, &b->served->base.link, b->served);
     return b;
 }
 
 static void batch_free(struct batch *b) {
-    atomic_fetch_sub(&b->share->batches, 1);
+    atomic_fetch_sub(&b->served->batches, 1);
     forwarded_scripts_drop(&b->items.scripts);
     mem_free(b);
 }
 
-/* ------------------------------------------------------------------- shares */
+/* --------------------------------------------------------------- served sessions */
 
-static struct group_share *share_new(struct group_runner *r, struct downstream *whole) {
-    struct group_share *share = mem_alloc(sizeof *share);
-    *share = (struct group_share){.base = {.runner = &r->node, .whole = whole}};
-    return share;
+static struct group_served *served_new(struct group_runner *r, struct downstream *whole) {
+    struct group_served *served = mem_alloc(sizeof *served);
+    *served = (struct group_served){.base = {.runner = &r->node, .whole = whole}};
+    return served;
 }
 
-static void share_free(struct group_runner *r, struct group_share *share) {
-    share_fini(&share->base);
-    share->base.whole->shares->at[r - r->all->at] = NULL;
-    buf_fini(&share->reads);
-    buf_fini(&share->seqs.drawn);
-    buf_fini(&share->changes);
-    relayed_writes_free(share->relayed);
-    mem_free(share);
+static void served_free(struct group_runner *r, struct group_served *served) {
+    served_fini(&served->base);
+    served->base.whole->served_list->at[r - r->all->at] = NULL;
+    buf_fini(&served->reads);
+    buf_fini(&served->seqs.drawn);
+    buf_fini(&served->changes);
+    relayed_writes_free(served->relayed);
+    mem_free(served);
 }
 
 /* Each node numbers its sessions from 1, so its id spreads the first ones. */
 void runners_pass(struct runners *all, struct downstream *peer, const struct session_items *items) {
     size_t i = (items->session + peer->node % all->count) % all->count;
-    if (!peer->shares) peer->shares = mem_zero(1, sizeof *peer->shares + all->count * sizeof(struct group_share *));
-    if (!peer->shares->at[i] && peer->stage == DOWNSTREAM_WELCOME) peer->shares->at[i] = share_new(&all->at[i], peer);
-    if (peer->shares->at[i]) put_batch(&all->at[i], peer->shares->at[i], items);
+    if (!peer->served_list) peer->served_list = mem_zero(1, sizeof *peer->served_list + all->count * sizeof(struct group_served *));
+    if (!peer->served_list->at[i] && peer->stage == DOWNSTREAM_WELCOME) peer->served_list->at[i] = served_new(&all->at[i], peer);
+    if (peer->served_list->at[i]) put_batch(&all->at[i], peer->served_list->at[i], items);
 }
 
 bool runners_end(struct runners *all, struct downstream *peer) {
     bool have_ended = true;
-    for (unsigned i = 0; peer->shares && i < all->count; i++) {
-        struct group_share *share = peer->shares->at[i];
-        if (share && share->sent_stage != peer->stage) put_batch(&all->at[i], share, &(struct session_items){.stage = peer->stage});
-        have_ended &= !share;
+    for (unsigned i = 0; peer->served_list && i < all->count; i++) {
+        struct group_served *served = peer->served_list->at[i];
+        if (served && served->sent_stage != peer->stage) put_batch(&all->at[i], served, &(struct session_items){.stage = peer->stage});
+        have_ended &= !served;
     }
     return have_ended;
 }
@@ -222,52 +223,54 @@ bool runners_end(struct runners *all, struct downstream *peer) {
 static uint64_t hash_of(const struct runners *all, struct bytes key) { return hash_key(&all->host->node->seed, key) | 1; }
 
 void runners_note_change(const struct runners *all, struct downstream *peer, const struct bytes *key, struct bytes item) {
-    if (peer->shares) ordered_replies_note_change(&peer->shares->replies, peer, item);
-    for (unsigned i = 0; peer->shares && i < all->count; i++) {
-        struct group_share *share = peer->shares->at[i];
-        if (!share || !atomic_load(&share->base.is_tracking) || share->changes.len >= CHANGES_BYTES_MAX) continue;
-        pack_number(&share->changes, key ? hash_of(all, *key) : 0);
-        pack_text(&share->changes, item);
+    if (peer->served_list) ordered_replies_note_change(&peer->served_list->replies, peer, item);
+    for (unsigned i = 0; peer->served_list && i < all->count; i++) {
+        struct group_served *served = peer->served_list->at[i];
+        if (!served || !atomic_load(&served->base.is_tracking) || served->changes.len >= CHANGES_BYTES_MAX) continue;
+        pack_number(&served->changes, key ? hash_of(all, *key) : 0);
+        pack_text(&served->changes, item);
     }
 }
 
 /* The client's node tracks a key only from the reply on, so it has ignored these invalidations. */
-static void repeat_changes(const struct runners *all, const struct group_share *share, struct buf *out) {
+static void repeat_changes(const struct runners *all, const struct group_served *served, struct buf *out) {
     struct sorted read = {.width = sizeof(uint64_t)};
     struct mem_account account = {0};
-    for (struct unpacker u = {buf_bytes(&share->reads), false}; unpack_more(&u);) {
+    for (struct unpacker u = {buf_bytes(&served->reads), false}; unpack_more(&u);) {
         unpack_number(&u);
         uint64_t hash = hash_of(all, unpack_text(&u));
         if (!sorted_has(&read, hash)) sorted_add(&read, &hash, &account);
     }
-    for (struct unpacker u = {buf_bytes(&share->changes), false}; unpack_more(&u);) {
+    for (struct unpacker u = {buf_bytes(&served->changes), false}; unpack_more(&u);) {
         uint64_t hash = unpack_number(&u);
         struct bytes item = unpack_text(&u);
         if (!hash || sorted_has(&read, hash)) buf_put_bytes(out, item);
     }
-    if (share->changes.len >= CHANGES_BYTES_MAX) pack_number(out, ITEM_FLUSHED);
+    if (served->changes.len >= CHANGES_BYTES_MAX) pack_number(out, ITEM_FLUSHED);
     sorted_fini(&read, &account);
 }
 
 /* ------------------------------------------------------------------ running */
 
-static void note_reply(struct share *base, const struct session *s, struct bytes outcome) {
-    struct group_share *share = (struct group_share *)base;
+static void note_reply(struct served_sessions *base, const struct session *s, struct bytes outcome) {
+    struct group_served *served = (struct group_served *)base;
     ((struct group_runner *)base->runner)->served++;
-    buf_put_bytes(&share->reads, buf_bytes(&s->routing->remote.reads));
-    share->has_written |= outcome.len > 0;
-    if (outcome.len) relayed_writes_note(&share->relayed, s);
+    buf_put_bytes(&served->reads, buf_bytes(&s->routing->remote.reads));
+    served->has_written |= outcome.len > 0;
+    if (outcome.len) relayed_writes_note(&served->relayed, s);
 }
 
-static void draw_seq(struct share *base) { ordered_replies_draw(&base->whole->shares->replies, base, &((struct group_share *)base)->seqs); }
+static void draw_seq(struct served_sessions *base) {
+    ordered_replies_draw(&base->whole->served_list->replies, base, &((struct group_served *)base)->seqs);
+}
 
 /* The loop ends, since a client sends its next batch only after the replies were collected. */
 static void run_batches(struct runner *runner) {
     for (struct batch *b; (b = take_batch((struct group_runner *)runner)); batch_free(b)) {
-        struct group_share *share = b->share;
-        if (share->has_failed) b->items.bytes.len = 0; /* only the stage still counts */
-        if (!share_take(&share->base, &b->items)) share->has_failed = true;
-        if (share->base.stage == DOWNSTREAM_LEFT) share_end_sessions(&share->base); /* before one of them pops an item */
+        struct group_served *served = b->served;
+        if (served->has_failed) b->items.bytes.len = 0; /* only the stage still counts */
+        if (!served_take(&served->base, &b->items)) served->has_failed = true;
+        if (served->base.stage == DOWNSTREAM_LEFT) served_end_sessions(&served->base); /* before one of them pops an item */
     }
 }
 
@@ -278,17 +281,17 @@ static void count_served(struct group_runner *r) {
     r->served = 0;
 }
 
-static bool may_end(const struct share *share) {
-    return !share_has_aside(share, NULL) &&
-           (share->stage == DOWNSTREAM_LEFT || (share->stage == DOWNSTREAM_LEAVING && share_is_idle(share)));
+static bool may_end(const struct served_sessions *served) {
+    return !served_has_aside(served, NULL) &&
+           (served->stage == DOWNSTREAM_LEFT || (served->stage == DOWNSTREAM_LEAVING && served_is_idle(served)));
 }
 
 /* After an error of the write-ahead log, each stream with unsent replies fails. */
 static void commit(struct group_runner *r) {
     if (runner_commit(&r->node.base) == STATUS_OK) return;
-    for (const struct fifo_link *link = r->node.shares.first; link; link = link->behind) {
-        struct group_share *share = link->item;
-        share->has_failed |= share->base.out.len > 0;
+    for (const struct fifo_link *link = r->node.served_list.first; link; link = link->behind) {
+        struct group_served *served = link->item;
+        served->has_failed |= served->base.out.len > 0;
     }
 }
 
@@ -297,10 +300,10 @@ bool runners_run(struct runners *all, unsigned i) {
     if (!runner_take_wake(&r->node.base)) return false;
     run_batches(&r->node.base);
     r->due_us = node_runner_step(&r->node, node_now(all->host->node).mono_us);
-    for (const struct fifo_link *link = r->node.shares.first; link; link = link->behind) {
-        struct group_share *share = link->item;
-        share->has_ended = may_end(&share->base);
-        if (share->has_ended) share_end_sessions(&share->base);
+    for (const struct fifo_link *link = r->node.served_list.first; link; link = link->behind) {
+        struct group_served *served = link->item;
+        served->has_ended = may_end(&served->base);
+        if (served->has_ended) served_end_sessions(&served->base);
     }
     commit(r);
     if (r->served) count_served(r);
@@ -313,52 +316,53 @@ bool runners_run(struct runners *all, unsigned i) {
 
 /* --------------------------------------------------------------- collecting */
 
-static uint64_t first_open_seq(const struct runners *all, const struct group_shares *shares) {
+static uint64_t first_open_seq(const struct runners *all, const struct group_served_list *served_list) {
     uint64_t first = UINT64_MAX;
     for (unsigned i = 0; i < all->count; i++) {
-        uint64_t seq = shares->at[i] ? atomic_load(&shares->at[i]->seqs.first) : 0;
+        uint64_t seq = served_list->at[i] ? atomic_load(&served_list->at[i]->seqs.first) : 0;
         if (seq && seq < first) first = seq;
     }
     return first;
 }
 
-static void collect(const struct runners *all, struct group_share *share) {
-    struct downstream *whole = share->base.whole;
-    struct ordered_replies *ordered = &whole->shares->replies;
-    whole->has_failed |= share->has_failed;
-    buf_put_bytes(&whole->stale, buf_bytes(&share->base.stale));
-    if (share->changes.len && share->reads.len) repeat_changes(all, share, &share->base.out);
-    if (ordered->first || share->seqs.drawn.len) {
-        ordered->have_reads |= share->reads.len > 0;
-        ordered_replies_add(ordered, &share->base, &share->seqs, &share->relayed);
-        ordered_replies_release(ordered, whole, first_open_seq(all, whole->shares));
+static void collect(const struct runners *all, struct group_served *served) {
+    struct downstream *whole = served->base.whole;
+    struct ordered_replies *ordered = &whole->served_list->replies;
+    whole->has_failed |= served->has_failed;
+    buf_put_bytes(&whole->stale, buf_bytes(&served->base.stale));
+    if (served->changes.len && served->reads.len) repeat_changes(all, served, &served->base.out);
+    if (ordered->first || served->seqs.drawn.len) {
+        ordered->have_reads |= served->reads.len > 0;
+        ordered_replies_add(ordered, &served->base, &served->seqs, &served->relayed);
+        ordered_replies_release(ordered, whole, first_open_seq(all, whole->served_list));
     } else {
-        relayed_writes_take(whole, &share->relayed);
-        buf_put_bytes(&whole->out, buf_bytes(&share->base.out));
+        relayed_writes_take(whole, &served->relayed);
+        buf_put_bytes(&whole->out, buf_bytes(&served->base.out));
     }
-    buf_empty(&share->base.stale, KEPT_BYTES);
-    buf_empty(&share->base.out, KEPT_REPLY_BYTES / all->count);
-    buf_empty(&share->reads, KEPT_BYTES);
+    buf_empty(&served->base.stale, KEPT_BYTES);
+    buf_empty(&served->base.out, KEPT_REPLY_BYTES / all->count);
+    buf_empty(&served->reads, KEPT_BYTES);
 }
 
-static void end_tracking(struct group_share *share) {
-    if (!atomic_load(&share->base.is_tracking) || share_has_aside(&share->base, NULL)) return; /* a slow script's reads are still to come */
-    atomic_store(&share->base.is_tracking, false);
-    buf_fini(&share->changes);
+static void end_tracking(struct group_served *served) {
+    if (!atomic_load(&served->base.is_tracking) || served_has_aside(&served->base, NULL))
+        return; /* a slow script's reads are still to come */
+    atomic_store(&served->base.is_tracking, false);
+    buf_fini(&served->changes);
 }
 
 int64_t runners_collect(struct runners *all, unsigned i, void (*send)(void *arg, struct downstream *peer, bool has_written), void *arg) {
     struct group_runner *r = &all->at[i];
-    for (const struct fifo_link *link = r->node.shares.first; link;) {
-        struct group_share *share = link->item;
+    for (const struct fifo_link *link = r->node.served_list.first; link;) {
+        struct group_served *served = link->item;
         link = link->behind;
-        bool has_news = share->base.out.len || share->seqs.drawn.len || share->has_failed || share->has_ended;
-        if (has_news) collect(all, share);
-        end_tracking(share);
-        if (has_news) send(arg, share->base.whole, share->has_written);
-        share->has_written = false;
-        share_count_unsent(&share->base);
-        if (share->has_ended && !atomic_load(&share->batches)) share_free(r, share);
+        bool has_news = served->base.out.len || served->seqs.drawn.len || served->has_failed || served->has_ended;
+        if (has_news) collect(all, served);
+        end_tracking(served);
+        if (has_news) send(arg, served->base.whole, served->has_written);
+        served->has_written = false;
+        served_count_unsent(&served->base);
+        if (served->has_ended && !atomic_load(&served->batches)) served_free(r, served);
     }
     return r->due_us;
 }
@@ -381,10 +385,10 @@ struct runners *runners_new(struct host *host, const struct thread_port *threads
 void runners_free(struct runners *all) {
     for (struct group_runner *r = all->at; r < all->at + all->count; r++) {
         for (struct batch *b; (b = take_batch(r));) batch_free(b);
-        while (r->node.shares.first) {
-            struct group_share *share = r->node.shares.first->item;
-            ordered_replies_release(&share->base.whole->shares->replies, share->base.whole, UINT64_MAX);
-            share_free(r, share);
+        while (r->node.served_list.first) {
+            struct group_served *served = r->node.served_list.first->item;
+            ordered_replies_release(&served->base.whole->served_list->replies, served->base.whole, UINT64_MAX);
+            served_free(r, served);
         }
         node_runner_fini(&r->node);
         pthread_mutex_destroy(&r->lock);

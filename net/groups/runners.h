@@ -1,7 +1,7 @@
-/* Spreads the sessions of other nodes over the client threads. Each thread has a runner, with a share of each downstream
+/* Spreads the sessions of other nodes over the client threads. Each thread has a runner, with the served sessions of each downstream
  * (net/routing/serving/served_sessions.h). A session stays with the runner that its number selects, so a client's requests keep their order.
  *
- *     peer --> owner --runners_pass--> queue --runners_run--> share's `out` --runners_collect--> owner --> peer
+ *     peer --> owner --runners_pass--> queue --runners_run--> served sessions' `out` --runners_collect--> owner --> peer
  *
  * The owner of the downstreams (serving.h) is one thread at a time. */
 #ifndef ANNEAL_NET_GROUPS_RUNNERS_H
@@ -10,14 +10,14 @@
 #include "net/routing/serving/served_sessions.h"
 
 struct runners *runners_new(struct host *host, const struct thread_port *threads, unsigned count);
-void runners_free(struct runners *all);             /* when their threads have ended; ends all shares */
+void runners_free(struct runners *all);             /* when their threads have ended; ends all served sessions */
 bool runners_are_full(const struct runners *all);   /* too many requests wait. Any thread */
 void runners_wake(struct runners *all, unsigned i); /* any thread */
 
 /* ---------------------------------------------------------------- the owner */
 
 void runners_pass(struct runners *all, struct downstream *peer, const struct session_items *items); /* copies the items */
-/* Tells the shares that the downstream leaves or has closed. Returns true once all have ended, and their replies are collected. */
+/* Tells the runners that the downstream leaves or has closed. Returns true once all have ended, and their replies are collected. */
 bool runners_end(struct runners *all, struct downstream *peer);
 /* Call it for each CHANGED, and for each FLUSHED with a NULL key. A runner repeats the item if it overtakes a reply that it outdates. */
 void runners_note_change(const struct runners *all, struct downstream *peer, const struct bytes *key, struct bytes item);

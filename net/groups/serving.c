@@ -268,7 +268,7 @@ static void free_downstream(struct downstream *peer) {
     if (peer->listener) session_free(peer->listener);
     buf_fini(&served(peer)->awaits);
     relayed_writes_free(peer->relayed);
-    mem_free(peer->shares);
+    mem_free(peer->served_list);
     downstream_free(peer);
 }
 

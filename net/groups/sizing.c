@@ -20,7 +20,7 @@ static uint64_t memory_of(const struct capacity *c) {
     return sub_or_zero(c->maxmemory, c->decided_bytes * 5 / 2 / step * step);
 }
 
-static uint64_t room_of(const struct capacity *c) { return c->maxmemory ? memory_of(c) + c->ssd_bytes / 4 * 3 : SIZING_UNLIMITED; }
+static uint64_t maxmemory_of(const struct capacity *c) { return c->maxmemory ? memory_of(c) + c->ssd_bytes / 4 * 3 : SIZING_UNLIMITED; }
 
 /* Returns how much data, in keys of this size, the node can keep ghosts or an index for. */
 static uint64_t reach_of(const struct capacity *c, uint64_t bytes_a_key) {
@@ -42,8 +42,8 @@ static void measure_group(const struct overview *o, const struct group_line *l, 
         const struct capacity *c = capacity_in(f, &l->name);
         if (!c) continue;
         if (!s->fullest || c->bytes > s->fullest->bytes) s->fullest = c;
-        if (!c->evicts) smallest = min_u64(smallest, room_of(c));
-        largest = max_u64(largest, room_of(c));
+        if (!c->evicts) smallest = min_u64(smallest, maxmemory_of(c));
+        largest = max_u64(largest, maxmemory_of(c));
         s->evicts &= c->evicts;
     }
     s->room = s->nominal_room = s->fullest && s->evicts ? largest : smallest;

@@ -43,7 +43,7 @@ uint64_t fact_place(const struct fact *fact) {
     return hash_content(text_from(fact->name, is_version(fact->name) ? VERSION_NAME_AT : is_writer_floor(fact->name) ? WRITER_END : 0), 0);
 }
 
-static struct bytes floor_name(struct book *b, struct bytes name) {
+static struct bytes floor_name(struct fact_set *b, struct bytes name) {
     b->floor.len = 0;
     buf_put_byte(&b->floor, (uint8_t)(*name.data - 'a' + 'A'));
     if (is_version(name)) {
@@ -53,7 +53,7 @@ static struct bytes floor_name(struct book *b, struct bytes name) {
     return buf_bytes(&b->floor);
 }
 
-static struct bytes stamp_name(struct book *b, struct bytes name) {
+static struct bytes stamp_name(struct fact_set *b, struct bytes name) {
     b->field.len = 0;
     buf_put_byte(&b->field, STAMP_LETTER);
     buf_put_bytes(&b->field, name);
@@ -62,20 +62,22 @@ static struct bytes stamp_name(struct book *b, struct bytes name) {
 
 /* ------------------------------------------------------------------ reading */
 
-uint32_t book_shard(const struct node *node, enum book_kind kind) { return kind == BOOK_CODE ? node->code.shard : node->databases.shard; }
-
-struct book book_open(struct node *node, enum book_kind kind, int64_t now_ms) {
-    struct shard *shard = node->shards[book_shard(node, kind)];
-    struct key_ref stamps = kind == BOOK_CODE ? node->code.key : shard_ref(shard, bytes_str(ORDER_STAMPS));
-    return (struct book){.node = node, .kind = kind, .shard = shard, .stamps = stamps, .now_ms = now_ms};
+uint32_t fact_set_shard(const struct node *node, enum fact_set_kind kind) {
+    return kind == FACT_SET_CODE ? node->code.shard : node->databases.shard;
 }
 
-static const struct key *find_key(const struct book *b, struct key_ref ref, enum key_type type) {
+struct fact_set fact_set_open(struct node *node, enum fact_set_kind kind, int64_t now_ms) {
+    struct shard *shard = node->shards[fact_set_shard(node, kind)];
+    struct key_ref stamps = kind == FACT_SET_CODE ? node->code.key : shard_ref(shard, bytes_str(ORDER_STAMPS));
+    return (struct fact_set){.node = node, .kind = kind, .shard = shard, .stamps = stamps, .now_ms = now_ms};
+}
+
+static const struct key *find_key(const struct fact_set *b, struct key_ref ref, enum key_type type) {
     const struct key *key = shard_find(b->shard, ref, b->now_ms);
     return key && key_type(b->shard, key) == type ? key : NULL;
 }
 
-static const struct field *find_field(const struct book *b, struct bytes name) {
+static const struct field *find_field(const struct fact_set *b, struct bytes name) {
     const struct key *key = find_key(b, b->stamps, KEY_HASH);
     return key ? key_field(b->shard, key, KEY_HASH, name) : NULL;
 }
@@ -86,8 +88,8 @@ struct text {
     const struct key *string;
 };
 
-static struct text find_text(const struct book *b, struct bytes name) {
-    if (b->kind == BOOK_ORDER) return (struct text){.string = find_key(b, b->node->databases.key, KEY_STRING)};
+static struct text find_text(const struct fact_set *b, struct bytes name) {
+    if (b->kind == FACT_SET_ORDER) return (struct text){.string = find_key(b, b->node->databases.key, KEY_STRING)};
     return (struct text){.field = is_code(name) ? find_field(b, name) : NULL};
 }
 
@@ -96,7 +98,7 @@ static struct stamp stamp_for(uint64_t clock, bool is_there, struct bytes text) 
 }
 
 /* Returns a stamp with CLOCK_UNSTAMPED for the text that readers see. */
-static struct stamp shown(const struct book *b, struct text t) {
+static struct stamp shown(const struct fact_set *b, struct text t) {
     struct scratch scratch;
     if (!t.field && !t.string) return (struct stamp){0};
     return stamp_for(CLOCK_UNSTAMPED, true,
@@ -126,8 +128,8 @@ static uint64_t latest_in(const struct field *stamps) {
     return clock;
 }
 
-static uint64_t latest_of(struct book *b, struct bytes name) { return latest_in(find_field(b, stamp_name(b, name))); }
-static uint64_t floor_of(struct book *b, struct bytes name) { return is_code(name) ? latest_of(b, floor_name(b, name)) : 0; }
+static uint64_t latest_of(struct fact_set *b, struct bytes name) { return latest_in(find_field(b, stamp_name(b, name))); }
+static uint64_t floor_of(struct fact_set *b, struct bytes name) { return is_code(name) ? latest_of(b, floor_name(b, name)) : 0; }
 
 struct finding {
     struct stamp stamp;
@@ -136,7 +138,7 @@ struct finding {
 };
 
 /* A stamp is valid only with a matching text. A node of an earlier release may have changed the text alone. */
-static struct finding find(struct book *b, struct bytes name) {
+static struct finding find(struct fact_set *b, struct bytes name) {
     struct text t = find_text(b, name);
     struct stamp seen = shown(b, t);
     struct finding f = {0};
@@ -158,27 +160,27 @@ static struct finding find(struct book *b, struct bytes name) {
 
 /* ------------------------------------------------------------------ writing */
 
-bool book_is_marked(struct book *b) { return find_field(b, stamp_name(b, (struct bytes){0})); }
+bool fact_set_is_marked(struct fact_set *b) { return find_field(b, stamp_name(b, (struct bytes){0})); }
 
-void book_mark(struct book *b) {
-    if (!book_is_marked(b)) shard_set_field(b->shard, b->stamps, stamp_name(b, (struct bytes){0}), (struct bytes){0}, b->now_ms);
+void fact_set_mark(struct fact_set *b) {
+    if (!fact_set_is_marked(b)) shard_set_field(b->shard, b->stamps, stamp_name(b, (struct bytes){0}), (struct bytes){0}, b->now_ms);
 }
 
-static void write_stamp(struct book *b, struct bytes name, struct stamp stamp) {
+static void write_stamp(struct fact_set *b, struct bytes name, struct stamp stamp) {
     uint8_t value[STAMP_BYTES] = {[8] = stamp.is_there};
     put_big_endian(value, stamp.clock, 8);
     put_big_endian(value + 9, stamp.hash, 8);
-    book_mark(b);
+    fact_set_mark(b);
     if (stamp.clock)
         shard_set_field(b->shard, b->stamps, stamp_name(b, name), bytes_of(value, sizeof value), b->now_ms);
     else
         shard_remove_field(b->shard, b->stamps, KEY_HASH, stamp_name(b, name), b->now_ms);
-    if (b->kind == BOOK_CODE) atomic_fetch_add(&b->node->code.changes, 1);
+    if (b->kind == FACT_SET_CODE) atomic_fetch_add(&b->node->code.changes, 1);
 }
 
 /* Text and stamp are always written together, so a concurrent write in this group replaces both or none. */
-static void write_fact(struct book *b, struct bytes name, struct stamp stamp, struct bytes text) {
-    if (b->kind == BOOK_ORDER && stamp.is_there) {
+static void write_fact(struct fact_set *b, struct bytes name, struct stamp stamp, struct bytes text) {
+    if (b->kind == FACT_SET_ORDER && stamp.is_there) {
         shard_set(b->shard, b->node->databases.key, text, false, b->now_ms);
         databases_look(b->node, b->node->databases.shard);
     } else if (stamp.is_there) {
@@ -189,7 +191,7 @@ static void write_fact(struct book *b, struct bytes name, struct stamp stamp, st
     write_stamp(b, name, stamp);
 }
 
-static void settle(struct book *b, struct bytes name) {
+static void settle(struct fact_set *b, struct bytes name) {
     struct finding f = find(b, name);
     struct buf text = {0};
     buf_put_bytes(&text, f.text);
@@ -197,12 +199,12 @@ static void settle(struct book *b, struct bytes name) {
     buf_fini(&text);
 }
 
-static bool belongs(const struct book *b, const struct fact *fact) {
-    if (b->kind == BOOK_ORDER) return fact->is_there && bytes_equal(fact->name, bytes_str(FACT_ORDER));
+static bool belongs(const struct fact_set *b, const struct fact *fact) {
+    if (b->kind == FACT_SET_ORDER) return fact->is_there && bytes_equal(fact->name, bytes_str(FACT_ORDER));
     return is_code(fact->name) || (is_floor(fact->name) && !fact->is_there);
 }
 
-bool book_join(struct book *b, const struct fact *fact) {
+bool fact_set_join(struct fact_set *b, const struct fact *fact) {
     if (!belongs(b, fact) || fact->clock <= floor_of(b, fact->name)) return false;
     struct stamp stamp = stamp_for(fact->clock, fact->is_there, fact->text);
     if (!is_greater(stamp, find(b, fact->name).stamp)) return false;
@@ -214,21 +216,21 @@ bool book_join(struct book *b, const struct fact *fact) {
 }
 
 /* Returns the name of the fact for a field of node->code, or nothing. A stamp is skipped if its text exists. */
-static struct bytes name_in(const struct book *b, struct bytes field) {
+static struct bytes name_in(const struct fact_set *b, struct bytes field) {
     if (letter_of(field) != STAMP_LETTER) return is_code(field) ? field : (struct bytes){0};
     struct bytes name = text_from(field, 1);
     return is_floor(name) || (is_code(name) && !find_field(b, name)) ? name : (struct bytes){0};
 }
 
-static struct bytes next_name(const struct book *b, size_t *at) {
-    if (b->kind == BOOK_ORDER) return (*at)++ ? (struct bytes){0} : bytes_str(FACT_ORDER);
+static struct bytes next_name(const struct fact_set *b, size_t *at) {
+    if (b->kind == FACT_SET_ORDER) return (*at)++ ? (struct bytes){0} : bytes_str(FACT_ORDER);
     const struct key *key = find_key(b, b->stamps, KEY_HASH);
     struct bytes name = {0};
     for (const struct field *field; key && !name.len && (field = key_field_next(key, KEY_HASH, at));) name = name_in(b, field_name(field));
     return name;
 }
 
-void book_read(struct book *b, void (*visit)(void *arg, const struct fact *fact, uint64_t hash), void *arg) {
+void fact_set_read(struct fact_set *b, void (*visit)(void *arg, const struct fact *fact, uint64_t hash), void *arg) {
     struct buf unsettled = {0};
     size_t at = 0;
     for (struct bytes name; (name = next_name(b, &at)).len;) {
@@ -241,8 +243,8 @@ void book_read(struct book *b, void (*visit)(void *arg, const struct fact *fact,
     b->is_unsettled = false;
 }
 
-void book_close(struct book *b) {
-    if (b->is_unsettled) book_read(b, NULL, NULL);
+void fact_set_close(struct fact_set *b) {
+    if (b->is_unsettled) fact_set_read(b, NULL, NULL);
     buf_fini(&b->field);
     buf_fini(&b->floor);
 }
@@ -250,20 +252,22 @@ void book_close(struct book *b) {
 /* ----------------------------------------------------------------- commands */
 
 /* At format level 1 a member may run a release that writes no stamps, and a floor would delete its writes. */
-static bool takes_stamps(struct book *b) { return (b->node->mesh && gossip_level(b->node->gossip) > LEVEL_FIRST) || book_is_marked(b); }
+static bool takes_stamps(struct fact_set *b) {
+    return (b->node->mesh && gossip_level(b->node->gossip) > LEVEL_FIRST) || fact_set_is_marked(b);
+}
 
-static void note_end(struct book *b, struct bytes name, uint64_t clock, struct buf *news) {
+static void note_end(struct fact_set *b, struct bytes name, uint64_t clock, struct buf *news) {
     write_stamp(b, name, (struct stamp){.clock = clock});
     fact_pack(news, &(struct fact){.name = name, .clock = clock});
 }
 
-static uint64_t known_clock(struct book *b, struct bytes name) {
+static uint64_t known_clock(struct fact_set *b, struct bytes name) {
     uint64_t floor = floor_of(b, name);
     return later_clock(later_clock(floor, CLOCK_UNSTAMPED), latest_of(b, name));
 }
 
 /* A deletion's clock is just above that of the removed fact. So an unseen write survives, as it does inside a group. */
-static void note(struct book *b, struct bytes name, struct buf *news) {
+static void note(struct fact_set *b, struct bytes name, struct buf *news) {
     struct text t = find_text(b, name);
     struct stamp stamp = shown(b, t);
     struct bytes text;
@@ -280,27 +284,27 @@ static void note(struct book *b, struct bytes name, struct buf *news) {
     }
 }
 
-static void note_in(struct book b, struct bytes name, struct buf *news) {
+static void note_in(struct fact_set b, struct bytes name, struct buf *news) {
     if (takes_stamps(&b)) note(&b, name, news);
-    book_close(&b);
+    fact_set_close(&b);
 }
 
-void stamps_note_field(struct node *node, struct bytes field, int64_t now_ms, struct buf *news) {
-    note_in(book_open(node, BOOK_CODE, now_ms), field, news);
+void cluster_facts_note_field(struct node *node, struct bytes field, int64_t now_ms, struct buf *news) {
+    note_in(fact_set_open(node, FACT_SET_CODE, now_ms), field, news);
 }
 
-void stamps_note_order(struct node *node, int64_t now_ms, struct buf *news) {
-    note_in(book_open(node, BOOK_ORDER, now_ms), bytes_str(FACT_ORDER), news);
+void cluster_facts_note_order(struct node *node, int64_t now_ms, struct buf *news) {
+    note_in(fact_set_open(node, FACT_SET_ORDER, now_ms), bytes_str(FACT_ORDER), news);
 }
 
-uint64_t stamps_order_clock(struct node *node, int64_t now_ms) {
-    struct book b = book_open(node, BOOK_ORDER, now_ms);
+uint64_t cluster_facts_order_clock(struct node *node, int64_t now_ms) {
+    struct fact_set b = fact_set_open(node, FACT_SET_ORDER, now_ms);
     uint64_t clock = find(&b, bytes_str(FACT_ORDER)).stamp.clock;
-    book_close(&b);
+    fact_set_close(&b);
     return clock;
 }
 
-static uint64_t latest_with(struct book *b, uint8_t letter) {
+static uint64_t latest_with(struct fact_set *b, uint8_t letter) {
     uint64_t clock = known_clock(b, bytes_of(&letter, 1));
     size_t at = 0;
     for (struct bytes name; (name = next_name(b, &at)).len;)
@@ -308,44 +312,44 @@ static uint64_t latest_with(struct book *b, uint8_t letter) {
     return clock;
 }
 
-void stamps_note_flush(struct node *node, uint8_t letter, int64_t now_ms, struct buf *news) {
-    struct book b = book_open(node, BOOK_CODE, now_ms);
+void cluster_facts_note_flush(struct node *node, uint8_t letter, int64_t now_ms, struct buf *news) {
+    struct fact_set b = fact_set_open(node, FACT_SET_CODE, now_ms);
     if (takes_stamps(&b)) {
         uint64_t clock = latest_with(&b, letter) + 1;
         note_end(&b, floor_name(&b, bytes_of(&letter, 1)), clock, news);
         b.is_unsettled = true;
     }
-    book_close(&b);
+    fact_set_close(&b);
 }
 
-uint64_t stamps_version_id(struct node *node, uint64_t random, int64_t now_ms) {
-    struct book b = book_open(node, BOOK_CODE, now_ms);
+uint64_t cluster_facts_version_id(struct node *node, uint64_t random, int64_t now_ms) {
+    struct fact_set b = fact_set_open(node, FACT_SET_CODE, now_ms);
     uint64_t writer = replicas_id(node->replicas, shard_self(b.shard)).node;
     uint64_t id = takes_stamps(&b) ? rng_mix(&writer) << 32 | (random & UINT32_MAX) : random;
-    book_close(&b);
+    fact_set_close(&b);
     return id;
 }
 
 /* FLUSHALL rewrites only the texts that readers see, so the facts are settled first. */
-uint64_t stamps_flush_begins(struct node *node, uint32_t shard, int64_t now_ms) {
+uint64_t cluster_facts_flush_begins(struct node *node, uint32_t shard, int64_t now_ms) {
     uint64_t order_clock = 0;
-    for (enum book_kind kind = 0; kind < BOOKS; kind++) {
-        if (shard != book_shard(node, kind)) continue;
-        struct book b = book_open(node, kind, now_ms);
-        if (book_is_marked(&b)) {
-            book_read(&b, NULL, NULL);
-            if (kind == BOOK_ORDER) order_clock = later_clock(CLOCK_UNSTAMPED, latest_of(&b, bytes_str(FACT_ORDER)));
+    for (enum fact_set_kind kind = 0; kind < FACT_SETS; kind++) {
+        if (shard != fact_set_shard(node, kind)) continue;
+        struct fact_set b = fact_set_open(node, kind, now_ms);
+        if (fact_set_is_marked(&b)) {
+            fact_set_read(&b, NULL, NULL);
+            if (kind == FACT_SET_ORDER) order_clock = later_clock(CLOCK_UNSTAMPED, latest_of(&b, bytes_str(FACT_ORDER)));
         }
-        book_close(&b);
+        fact_set_close(&b);
     }
     return order_clock;
 }
 
-void stamps_flush_ends(struct node *node, uint64_t order_clock, int64_t now_ms) {
+void cluster_facts_flush_ends(struct node *node, uint64_t order_clock, int64_t now_ms) {
     if (!order_clock) return;
-    struct book b = book_open(node, BOOK_ORDER, now_ms);
+    struct fact_set b = fact_set_open(node, FACT_SET_ORDER, now_ms);
     struct stamp stamp = shown(&b, find_text(&b, bytes_str(FACT_ORDER)));
     if (stamp.is_there) stamp.clock = order_clock;
     write_stamp(&b, bytes_str(FACT_ORDER), stamp);
-    book_close(&b);
+    fact_set_close(&b);
 }

@@ -40,36 +40,36 @@ void fact_pack(struct buf *out, const struct fact *fact);
 struct fact fact_unpack(struct unpacker *u);
 
 /* Commands call these after writing, with node->code.shard locked. Without groups they do nothing. */
-void stamps_note_field(struct node *node, struct bytes field, int64_t now_ms, struct buf *news); /* after a write or a removal */
-void stamps_note_flush(struct node *node, uint8_t letter, int64_t now_ms, struct buf *news);     /* after removing a whole family */
-uint64_t stamps_version_id(struct node *node, uint64_t random, int64_t now_ms);                  /* for a user's next version */
-void stamps_note_order(struct node *node, int64_t now_ms, struct buf *news);                     /* needs node->databases.shard instead */
-uint64_t stamps_order_clock(struct node *node, int64_t now_ms); /* needs node->databases.shard; 0: there was no SWAPDB */
+void cluster_facts_note_field(struct node *node, struct bytes field, int64_t now_ms, struct buf *news); /* after a write or a removal */
+void cluster_facts_note_flush(struct node *node, uint8_t letter, int64_t now_ms, struct buf *news);     /* after removing a whole family */
+uint64_t cluster_facts_version_id(struct node *node, uint64_t random, int64_t now_ms);                  /* for a user's next version */
+void cluster_facts_note_order(struct node *node, int64_t now_ms, struct buf *news); /* needs node->databases.shard instead */
+uint64_t cluster_facts_order_clock(struct node *node, int64_t now_ms); /* needs node->databases.shard; 0: there was no SWAPDB */
 
 /* Call these around FLUSHALL of any shard, and pass the result of the first to the second. */
-uint64_t stamps_flush_begins(struct node *node, uint32_t shard, int64_t now_ms);
-void stamps_flush_ends(struct node *node, uint64_t order_clock, int64_t now_ms);
+uint64_t cluster_facts_flush_begins(struct node *node, uint32_t shard, int64_t now_ms);
+void cluster_facts_flush_ends(struct node *node, uint64_t order_clock, int64_t now_ms);
 
-/* A **book** gives access to the facts of one shard. */
-enum book_kind { BOOK_CODE, BOOK_ORDER, BOOKS };
-struct book {
+/* A **fact set** gives access to the facts of one shard. */
+enum fact_set_kind { FACT_SET_CODE, FACT_SET_ORDER, FACT_SETS };
+struct fact_set {
     struct node *node;
-    enum book_kind kind;
+    enum fact_set_kind kind;
     struct shard *shard;
     struct key_ref stamps;
     int64_t now_ms;
     struct buf field, floor; /* scratch for names */
     bool is_unsettled;       /* a floor has risen */
 };
-uint32_t book_shard(const struct node *node, enum book_kind kind);
-struct book book_open(struct node *node, enum book_kind kind, int64_t now_ms);
-void book_close(struct book *b);
-bool book_is_marked(struct book *b);
-void book_mark(struct book *b);
-/* Returns true if the fact was new. Ignores a fact of another book. */
-bool book_join(struct book *b, const struct fact *fact);
+uint32_t fact_set_shard(const struct node *node, enum fact_set_kind kind);
+struct fact_set fact_set_open(struct node *node, enum fact_set_kind kind, int64_t now_ms);
+void fact_set_close(struct fact_set *b);
+bool fact_set_is_marked(struct fact_set *b);
+void fact_set_mark(struct fact_set *b);
+/* Returns true if the fact was new. Ignores a fact of another set. */
+bool fact_set_join(struct fact_set *b, const struct fact *fact);
 /* Visits all facts, and settles them. `hash` is that of the text. `visit` may be NULL, and must not change the shard. */
-void book_read(struct book *b, void (*visit)(void *arg, const struct fact *fact, uint64_t hash), void *arg);
+void fact_set_read(struct fact_set *b, void (*visit)(void *arg, const struct fact *fact, uint64_t hash), void *arg);
 /* Returns a hash that is equal for all facts of one user, so that they travel together. */
 uint64_t fact_place(const struct fact *fact);
 

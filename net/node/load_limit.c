@@ -271,7 +271,7 @@ struct loading *loading_new(struct node *node) {
         .make_room = make_room_for_store, .has_read = note_stored, .reserve = reserve, .wants_dropped = wants_dropped, .self = l};
     l->droppable = mem_zero(node->shard_count, sizeof *l->droppable);
     l->earlier = mem_zero(node->shard_count, sizeof *l->earlier);
-    lock_init(&l->lock, LOCK_ROOM_LOADING);
+    lock_init(&l->lock, LOCK_LOAD_LIMIT);
     return l;
 }
 
@@ -320,7 +320,7 @@ bool node_finish_load(struct node *node, struct buf *error) {
 #define AGAIN_PART 32U
 
 void shedding_init(struct shedding *t) {
-    lock_init(&t->lock, LOCK_ROOM_SHEDDING);
+    lock_init(&t->lock, LOCK_LOAD_SHEDDING);
     t->kept = SHED_ALL;
 }
 

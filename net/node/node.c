@@ -576,7 +576,7 @@ bool node_enter(struct node *node, uint32_t shard) {
 bool node_open(struct node *node, uint32_t shard, unsigned reader) {
     bool opened = false;
     while (!opened && !shard_is_slow(node->shards[shard])) opened = shard_open(node->shards[shard], reader, patience(node));
-    return opened && shard_enter(node->shards[shard], reader);
+    return opened && shard_try_begin_read(node->shards[shard], reader);
 }
 
 bool node_grow(struct node *node) {

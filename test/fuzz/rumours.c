@@ -374,7 +374,7 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_POSTS: put_posts(&r); break;
     case MESSAGE_FETCH: put_fetch(&r, false); break;
     case MESSAGE_FETCHED: put_fetch(&r, true); break;
-    case MESSAGE_ROOM: put_number(&r), put_number(&r); break;
+    case MESSAGE_MAXMEMORY: put_number(&r), put_number(&r); break;
     case MESSAGE_ASK: put_ask(&r); break;
     case MESSAGE_NAME:
     case MESSAGE_NAMED:

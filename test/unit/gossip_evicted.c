@@ -5,7 +5,7 @@
 #include "gossip_puppets.h"
 
 #define NO_LIMIT "18446744073709551615"
-#define DROPS " 18446744073709551615 " /* in ROOM, before whether some node has dropped a value */
+#define DROPS " 18446744073709551615 " /* in MAXMEMORY, before whether some node has dropped a value */
 
 static uint64_t key; /* the hash of a key of shard 1 that node 9 wrote, and that is evicted here */
 
@@ -263,13 +263,13 @@ static void a_shard_that_a_slow_script_has_is_skipped(void **state) {
 static void malformed_fetches_and_answers_are_refused(void **state) {
     (void)state;
     start_evicted(1);
-    watch(SENT(FETCHED) | SENT(ROOM) | CALLS);
+    watch(SENT(FETCHED) | SENT(MAXMEMORY) | CALLS);
     say_malformed(1, MESSAGE_FETCH, "3 7 0");
     say_malformed(1, MESSAGE_FETCH, "1");
     say_malformed(1, MESSAGE_FETCHED, "3 7 0 0");
     say_malformed(1, MESSAGE_FETCHED, "1 7 'x 0");
     say_malformed(1, MESSAGE_FETCHED, "1 7 99 0");
-    say_malformed(1, MESSAGE_ROOM, "1 1 'x");
+    say_malformed(1, MESSAGE_MAXMEMORY, "1 1 'x");
     expect("");
 }
 
@@ -278,16 +278,16 @@ static void malformed_fetches_and_answers_are_refused(void **state) {
 static void a_node_tells_the_least_room_that_it_ever_had(void **state) {
     (void)state;
     start_with(1);
-    watch(SENT(ROOM) | WAKES | TIMES);
-    say(1, MESSAGE_ROOM, "100 0 0 0" DROPS "0");
-    say(1, MESSAGE_ROOM, "100 1 0 0" DROPS "0");
+    watch(SENT(MAXMEMORY) | WAKES | TIMES);
+    say(1, MESSAGE_MAXMEMORY, "100 0 0 0" DROPS "0");
+    say(1, MESSAGE_MAXMEMORY, "100 1 0 0" DROPS "0");
     run_until(1050);
     expect("0 n1: room " NO_LIMIT " 0 0 0" DROPS "0");
     for (int i = 0; i < 2; i++) {
         assert_true(gossip_may_sleep(g));
         gossip_evicts(g, 500);
         expect(i ? "" : "1050 wake");
-        say(1, MESSAGE_ROOM, "100 1 0 0" DROPS "0");
+        say(1, MESSAGE_MAXMEMORY, "100 1 0 0" DROPS "0");
         expect(i ? "" : "1050 all: room 500 1 0 0" DROPS "0");
     }
     gossip_awake(g);
@@ -303,12 +303,12 @@ static void a_node_tells_the_least_room_that_it_ever_had(void **state) {
 static void drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_as_having_some(void **state) {
     (void)state;
     start_with(1);
-    watch(SENT(ROOM));
-    say(1, MESSAGE_ROOM, NO_LIMIT " 0");
-    say(1, MESSAGE_ROOM, "100 0 0 0" DROPS "0");
+    watch(SENT(MAXMEMORY));
+    say(1, MESSAGE_MAXMEMORY, NO_LIMIT " 0");
+    say(1, MESSAGE_MAXMEMORY, "100 0 0 0" DROPS "0");
     assert_false(gossip_has_met_drops(g));
-    say(1, MESSAGE_ROOM, "100 0");
-    say(1, MESSAGE_ROOM, "100 0 0 0" DROPS "0");
+    say(1, MESSAGE_MAXMEMORY, "100 0");
+    say(1, MESSAGE_MAXMEMORY, "100 0 0 0" DROPS "0");
     assert_true(gossip_has_met_drops(g));
     run_until(1050);
     expect("n1: room " NO_LIMIT " 0 0 0" DROPS "1");
@@ -317,8 +317,8 @@ static void drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_
 static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
     (void)state;
     start_with(2);
-    for (int node = 1; node <= 2; node++) say(node, MESSAGE_ROOM, "100 0 1");
-    say(2, MESSAGE_ROOM, "100 0 0");
+    for (int node = 1; node <= 2; node++) say(node, MESSAGE_MAXMEMORY, "100 0 1");
+    say(2, MESSAGE_MAXMEMORY, "100 0 0");
     run(2999);
     assert_true(info_of(1).too_small);
     assert_false(info_of(2).too_small);
@@ -347,12 +347,12 @@ static void a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all(vo
         tell_of(3, 3, 1, 1, LEFT);
         for (int k = 0; k < 2; k++) {
             meet(nodes[k]);
-            if (rows[i].room[k]) say(nodes[k], MESSAGE_ROOM, "%" PRIu64 " 0", (uint64_t)rows[i].room[k]);
+            if (rows[i].room[k]) say(nodes[k], MESSAGE_MAXMEMORY, "%" PRIu64 " 0", (uint64_t)rows[i].room[k]);
             digest_from(nodes[k], .flags = rows[i].flags, .has = {NULL, k ? "@11:7" : "@10:7"});
             assert_int_equal(elsewhere(1, 10 + k), 0);
         }
         gossip_evicts(g, 500);
-        if (rows[i].room[1] < 0) say(nodes[1], MESSAGE_ROOM, NO_LIMIT " 0");
+        if (rows[i].room[1] < 0) say(nodes[1], MESSAGE_MAXMEMORY, NO_LIMIT " 0");
         tick();
         assert_int_equal(gossip_company(g), rows[i].company);
         for (int k = 0; k < 2; k++) {
@@ -367,13 +367,13 @@ static void a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all(vo
 static void a_node_judges_itself_by_the_most_room_that_it_ever_had(void **state) {
     (void)state;
     start_with(2);
-    say(1, MESSAGE_ROOM, "600 0");
-    say(2, MESSAGE_ROOM, NO_LIMIT " 0");
+    say(1, MESSAGE_MAXMEMORY, "600 0");
+    say(2, MESSAGE_MAXMEMORY, NO_LIMIT " 0");
     gossip_evicts(g, 700);
     gossip_evicts(g, 500);
     tick();
     assert_int_equal(elsewhere(0, 2), 0); /* it may have got a limit, too */
-    say(2, MESSAGE_ROOM, NO_LIMIT " 0");
+    say(2, MESSAGE_MAXMEMORY, NO_LIMIT " 0");
     tick();
     assert_int_equal(elsewhere(0, 1), 0);
     assert_int_equal(elsewhere(0, 2), DOT_COUNTER_MAX);
@@ -389,7 +389,7 @@ static void a_node_that_is_cut_off_goes_by_what_it_heard_last(void **state) {
     run(3000);
     assert_int_equal(gossip_company(g), COMPANY_ALONE);
     meet(1);
-    say(1, MESSAGE_ROOM, "600 0");
+    say(1, MESSAGE_MAXMEMORY, "600 0");
     run(12000);
     assert_int_equal(gossip_company(g), COMPANY_CUT_OFF);
     assert_int_equal(elsewhere(1, 1), DOT_COUNTER_MAX);

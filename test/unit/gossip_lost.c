@@ -6,7 +6,7 @@
 #include "gossip_puppets.h"
 
 #define NO_LIMIT "18446744073709551615"
-#define DROPS " 18446744073709551615 " /* in ROOM, before whether some node has dropped a value */
+#define DROPS " 18446744073709551615 " /* in MAXMEMORY, before whether some node has dropped a value */
 #define WRITER 9
 
 static struct mem_total memory;
@@ -236,8 +236,8 @@ static void a_member_that_is_away_counts_as_lacking_only_where_all_evict_and_it_
         if (i) begin_anew();
         start_evicted(2);
         gossip_evicts(g, rows[i / 2].own);
-        say(11, MESSAGE_ROOM, "%" PRIu64 " 0", rows[i / 2].there ? rows[i / 2].there : UINT64_MAX);
-        say(12, MESSAGE_ROOM, "%" PRIu64 " 0", rows[i / 2].away ? rows[i / 2].away : UINT64_MAX);
+        say(11, MESSAGE_MAXMEMORY, "%" PRIu64 " 0", rows[i / 2].there ? rows[i / 2].there : UINT64_MAX);
+        say(12, MESSAGE_MAXMEMORY, "%" PRIu64 " 0", rows[i / 2].away ? rows[i / 2].away : UINT64_MAX);
         puppets.talks[12] = false;
         if (i % 2) set_link("n12", false); /* else it is only silent */
         run(1500);
@@ -253,7 +253,7 @@ static void a_member_that_is_heard_must_answer_even_where_all_evict(void **state
     (void)state;
     start_evicted(2);
     gossip_evicts(g, 500);
-    for (int node = 11; node <= 12; node++) say(node, MESSAGE_ROOM, "500 0");
+    for (int node = 11; node <= 12; node++) say(node, MESSAGE_MAXMEMORY, "500 0");
     assert_true(want());
     answer(11, 1, HAS_GHOST);
     run(1900);
@@ -428,12 +428,12 @@ static void a_full_node_is_ready_with_ghosts_and_fetches_only_while_it_has_room(
 static void digests_have_the_number_of_a_pass_until_another_ghost_comes(void **state) {
     (void)state;
     start_filling(2);
-    say(11, MESSAGE_ROOM, "500 0");
+    say(11, MESSAGE_MAXMEMORY, "500 0");
     set_link("n12", false); /* so the key is not lost */
     digest_from(11, .heartbeat = 2, .flags = WANTS_ANSWER);
     run(10);
     assert_true(stage.digest.flags & LACKS_VALUES && !stage.digest.pass);
-    watch(SENT(ROOM));
+    watch(SENT(MAXMEMORY));
     answer(11, 1, HAS_GHOST);
     run(1);
     expect("n11: room " NO_LIMIT " 0 0 1" DROPS "1");
@@ -475,7 +475,7 @@ static void a_node_relies_on_a_member_that_lacks_values_once_its_pass_has_asked_
     gossip_evicts(g, 500);
     for (int i = 0; i < (int)(sizeof steps / sizeof *steps); i++) {
         digest_from(1, .heartbeat = 2 + i, .flags = steps[i].flags, .pass = steps[i].pass);
-        say(1, MESSAGE_ROOM, NO_LIMIT " 0 0 %d", steps[i].asked_in);
+        say(1, MESSAGE_MAXMEMORY, NO_LIMIT " 0 0 %d", steps[i].asked_in);
         run(1000);
         assert_int_equal(relies_on(1), steps[i].relied_on);
         assert_int_equal(!!(gossip_company_traits(g) & COMPANY_BACKED), steps[i].backed);
@@ -488,11 +488,11 @@ static void a_node_learns_the_room_of_a_member_that_is_away_from_the_others(void
     puppets.talks[1] = puppets.talks[3] = true;
     gossip_evicts(g, 500);
     run(1500);
-    say(1, MESSAGE_ROOM, "500 0 0 0 2 400 3 400 77 400");
-    assert_int_equal(room_of(member(2)), 400);
-    assert_int_equal(room_of(member(3)), UINT64_MAX); /* it is heard, and will tell itself */
-    watch(SENT(ROOM));
-    say(1, MESSAGE_ROOM, "500 2 0 0 2 300");
+    say(1, MESSAGE_MAXMEMORY, "500 0 0 0 2 400 3 400 77 400");
+    assert_int_equal(maxmemory_of(member(2)), 400);
+    assert_int_equal(maxmemory_of(member(3)), UINT64_MAX); /* it is heard, and will tell itself */
+    watch(SENT(MAXMEMORY));
+    say(1, MESSAGE_MAXMEMORY, "500 2 0 0 2 300");
     expect("n1: room 500 0 0 0" DROPS "1 2 400");
 }
 
@@ -509,7 +509,7 @@ static void has_found(uint64_t keys, bool sure, bool alone, bool fills) {
 static void start_stopping(int members, uint64_t hashes[3]) {
     start_with(members);
     for (int node = 1; node <= members; node++) {
-        say(node, MESSAGE_ROOM, "%d 0", 100 * node);
+        say(node, MESSAGE_MAXMEMORY, "%d 0", 100 * node);
         digest_from(node, .heartbeat = 2);
     }
     for (int i = 0; i < 3; i++) hashes[i] = set_key(puppets.shards[0], text_of("k%d", i), 100);
@@ -578,7 +578,7 @@ static void uses_are_told_together_and_heard(void **state) {
     struct shard *shard = puppets.shards[1];
     start_with(1);
     gossip_evicts(g, 500);
-    say(1, MESSAGE_ROOM, "500 0");
+    say(1, MESSAGE_MAXMEMORY, "500 0");
     struct key_ref ref = {bytes_str("k"), set_key(shard, "k", 1)};
     shard_watch_use(shard, true);
     shard_share_uses(shard, (struct sharing){.tells = true, .hears = true});
@@ -608,7 +608,7 @@ static void a_process_that_has_the_keys_is_told_their_counts_once(void **state) 
     watch(SENT(USES));
     run(300);
     expect(""); /* a peer without a limit needs none */
-    say(1, MESSAGE_ROOM, "500 0");
+    say(1, MESSAGE_MAXMEMORY, "500 0");
     run(300);
     expect("n1: uses 2 #63 0"); /* four counts, and the ages of all but the last key */
     run(300);
@@ -626,12 +626,12 @@ static void malformed_messages_about_evicted_values_are_refused(void **state) {
         {MESSAGE_USES, {"", "3 'x 0", "1 7 0", "1", "1 'x"}},
         {MESSAGE_LACKING, {"", "'x"}},
         {MESSAGE_LACKED, {"", "1", "1 0", "1 0 3 0 0", "1 0 1 7", "1 0 1 'x 0 0"}},
-        {MESSAGE_ROOM, {"1 0 0 'x", "1 0 0 0 2", "1 0 0 0 2 'x", "1 0 0 0 'x 2"}},
+        {MESSAGE_MAXMEMORY, {"1 0 0 'x", "1 0 0 0 2", "1 0 0 0 2 'x", "1 0 0 0 'x 2"}},
     };
     uint64_t hashes[3];
     start_stopping(1, hashes);
     assert_false(gossip_hand_over(g, &found));
-    watch(SENT(HELD) | SENT(LACKED) | SENT(ROOM) | SENT(LACKING));
+    watch(SENT(HELD) | SENT(LACKED) | SENT(MAXMEMORY) | SENT(LACKING));
     for (size_t i = 0; i < sizeof rows / sizeof *rows; i++)
         for (size_t k = 0; k < 6 && rows[i].bad[k]; k++)
             if (is_taken(1, message_of(rows[i].kind, rows[i].bad[k]))) fail_msg("taken: %s %s", kind_name(rows[i].kind), rows[i].bad[k]);
@@ -657,7 +657,7 @@ static void a_value_is_in_reach_again_as_soon_as_its_member_is_back(void **state
     (void)state;
     start_evicted(1);
     gossip_evicts(g, 500);
-    say(11, MESSAGE_ROOM, "500 0");
+    say(11, MESSAGE_MAXMEMORY, "500 0");
     puppets.talks[11] = false;
     run(3000);
     assert_true(gossip_fetch_optional(g, 1, key, stage.now_us));

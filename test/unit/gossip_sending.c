@@ -443,7 +443,7 @@ STORY(a_member_is_described_by_its_last_digest) {
     begin("ab", 0);
     assert_string_equal(described('a'), "a/home up heard silent 0 digest -1 unacked 0 missing 0 behind 0");
     tells('a', .same_content = true);
-    says('a', ROOM, "1000 0 1");
+    says('a', MAXMEMORY, "1000 0 1");
     pass(7);
     assert_string_equal(described('a'), "a/home up heard same small clock silent 7 digest 7 unacked 0 missing 0 behind 0");
     for (uint32_t s = 0; s < 10; s++) publishes(s, 1), publishes(s, 1);

@@ -46,7 +46,7 @@ static void close_site(struct site *s) {
 }
 
 static void sum_up(struct site *s) {
-    for (enum book_kind kind = 0; kind < BOOKS; kind++) assert_true(facts_sum_book(s->node, kind, false, &s->sums));
+    for (enum fact_set_kind kind = 0; kind < FACT_SETS; kind++) assert_true(facts_sum_set(s->node, kind, false, &s->sums));
     facts_sum_purges(s->node, &s->sums);
 }
 

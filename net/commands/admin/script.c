@@ -107,10 +107,10 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
         resp_speak(resp3);
         if (s->timing.is_seen) command_ran_in_script(&call);
         struct resp_guard outer = resp_guard;
-        fitting_begin(&call);
+        reply_limit_begin(&call);
         if (e->is_dry && e->holding.writes) goes_on = dry_run_command(&e->dry, &e->interpreter->copies, &call);
         else gate_run_locked(&call);
-        fitting_end(&call);
+        reply_limit_end(&call);
         resp_guard = outer;
         resp_guard.writes |= e->holding.writes;
         resp_speak(s->resp3);
@@ -297,9 +297,9 @@ static void job_run(struct job *job) {
     struct interpreter *i = j->worker.interpreter = interpreter_borrow(h->scripts);
     j->session.counts = interpreter_counts(i, h);
     resp_speak(j->session.resp3);
-    fitting_begin(&j->call);
+    reply_limit_begin(&j->call);
     j->call.command->handler(&j->call);
-    fitting_end(&j->call);
+    reply_limit_end(&j->call);
     j->took_us = node_now(h->node).mono_us - now.mono_us;
     interpreter_give_back(h->scripts, i);
     routing_end_command(&j->session);
@@ -438,7 +438,7 @@ static bool run_once(struct execution *e, const struct vm_run *described, bool h
     end_holding(e);
     if (e->holding.slow) wake_others(call->session->host);
     atomic_store(&call->session->database, selected); /* SELECT in a script holds for the script only */
-    if (e->holding.writes && call->argc > 3 && sign_is_sampled(call, SIGN_SCRIPT, call->argv[3])) sign_script(call);
+    if (e->holding.writes && call->argc > 3 && doctor_takes_sample(call, SIGN_SCRIPT, call->argv[3])) doctor_note_script(call);
     return e->held == HELD && !e->moves && !e->goes_to;
 }
 

@@ -25,7 +25,7 @@ struct algebra_call {
     size_t count;
     size_t most; /* members wanted */
     struct members found;
-    size_t work; /* see fitting_take */
+    size_t work; /* see reply_limit_reserve */
 };
 
 static uint64_t size_of(const struct source *s) { return s->place.key ? key_field_count(s->place.key, s->place.type) : 0; }
@@ -123,13 +123,13 @@ static size_t bytes_needed(const struct algebra_call *a) {
 /* Returns false after an error. */
 static bool calculate(struct algebra_call *a) {
     size_t names = 0; /* these are copied before they are stored */
-    if (!fitting_take(a->call, &a->work, bytes_needed(a))) return false;
+    if (!reply_limit_reserve(a->call, &a->work, bytes_needed(a))) return false;
     a->found.seed = &a->call->node->seed;
     if (a->op == UNION) unite(a, 0, &a->found);
     if (a->op == INTER) intersect(a);
     if (a->op == DIFF) subtract(a);
     for (size_t i = 0; i < a->found.count && a->call->command->flags & COMMAND_WRITE; i++) names += a->found.at[i].name.len;
-    return fitting_take(a->call, &a->work, names);
+    return reply_limit_reserve(a->call, &a->work, names);
 }
 
 /* Finds the sets argv[first ...]. Returns false after the error WRONGTYPE. */
@@ -146,7 +146,7 @@ static bool find_sources(struct algebra_call *a, size_t first, size_t count) {
 }
 
 static void algebra_fini(struct algebra_call *a) {
-    fitting_give(a->call, a->work);
+    reply_limit_release(a->call, a->work);
     mem_free(a->sources);
     members_fini(&a->found);
 }

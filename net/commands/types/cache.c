@@ -117,7 +117,7 @@ void cached_lease(const struct call *call, struct cached *c, int64_t until_ms) {
     }
     if (!c->leased) {
         struct bytes key = database_shown(c->place.ref.name);
-        if (sign_is_sampled(call, SIGN_LEASE, key)) sign_lease(call, key);
+        if (doctor_takes_sample(call, SIGN_LEASE, key)) doctor_note_lease(call, key);
         uint64_t token = shard_new_version(c->place.shard, call->now_ms);
         if (!c->place.key) c->version = token;
         c->lease = (struct lease){.token = token, .version = c->version, .heard = purges_heard(&call->node->purges), .of_value = c->place.key};

@@ -55,7 +55,7 @@ static void delete_key(struct call *call, const struct place *place) {
 static void delete_if(struct call *call, const struct place *place, enum comparison how) {
     bool holds = false;
     if (!compare_string(call, place, how, call->argv[call->argc - 1], &holds)) return;
-    if (holds && how == COMPARE_EQUAL && sign_is_sampled(call, SIGN_RELEASE, call->argv[1])) sign_release(call);
+    if (holds && how == COMPARE_EQUAL && doctor_takes_sample(call, SIGN_RELEASE, call->argv[1])) doctor_note_release(call);
     if (holds)
         delete_key(call, place);
     else

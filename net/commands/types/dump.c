@@ -10,7 +10,7 @@ static void cmd_dump(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
     struct buf out = {0};
     size_t work = 0;
-    if (place.key && !fitting_take(call, &work, key_mem_bytes(place.key, SIZE_SAMPLES))) return;
+    if (place.key && !reply_limit_reserve(call, &work, key_mem_bytes(place.key, SIZE_SAMPLES))) return;
     if (!place.key) {
         resp_null(call->out);
     } else if (dump_value(&(struct rdb_key){place.shard, place.key, call->node->replicas, call->now_ms}, DUMP_FOR_REDIS, &out)) {
@@ -19,7 +19,7 @@ static void cmd_dump(struct call *call) {
         resp_error(call->out, "ERR the value has a type that this version of anneal does not know, so it cannot be dumped here");
     }
     buf_fini(&out);
-    fitting_give(call, work);
+    reply_limit_release(call, work);
 }
 
 /* ------------------------------------------------------------------- RESTORE */
@@ -95,7 +95,7 @@ static void cmd_restore(struct call *call) {
         resp_status(call->out, "OK");
     }
     if (value == &read) rdb_value_fini(&read);
-    fitting_give(call, work);
+    reply_limit_release(call, work);
 }
 
 static const struct command rows[] = {

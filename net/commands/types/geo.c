@@ -298,12 +298,12 @@ struct found {
         size_t at; /* its index before sorting, which decides between equal distances */
     } *at;
     size_t count, cap;
-    size_t work; /* see fitting_take */
+    size_t work; /* see reply_limit_reserve */
     bool is_refused;
 };
 
 static void add_found(struct call *call, struct found *f, struct found_place one) {
-    f->is_refused = f->count == f->cap && !fitting_take(call, &f->work, f->cap * sizeof one);
+    f->is_refused = f->count == f->cap && !reply_limit_reserve(call, &f->work, f->cap * sizeof one);
     if (f->is_refused) return;
     if (f->count == f->cap) f->at = mem_realloc(f->at, (f->cap = f->cap ? 2 * f->cap : 16) * sizeof *f->at);
     one.at = f->count;
@@ -465,7 +465,7 @@ static void search(struct search *s, size_t at) {
     if (!found.is_refused && s->store) store_places(s, &found);
     if (!found.is_refused && !s->store) reply_places(s, &found);
     mem_free(found.at);
-    fitting_give(s->call, found.work);
+    reply_limit_release(s->call, found.work);
 }
 
 /* key FROMMEMBER|FROMLONLAT ... BYRADIUS|BYBOX ... */

@@ -14,7 +14,7 @@ static void cmd_del(struct call *call) {
     if (!call_delete_in_slices(call, &removed)) return;
     for (size_t i = 1; i < call->argc; i++) {
         struct place place = call_place(call, call->argv[i]);
-        if (place.type == KEY_STRING && sign_is_sampled(call, SIGN_DELETE, call->argv[i])) sign_delete(call, call->argv[i], &place);
+        if (place.type == KEY_STRING && doctor_takes_sample(call, SIGN_DELETE, call->argv[i])) doctor_note_delete(call, call->argv[i], &place);
         removed += call_delete(call, call->argv[i], &place);
     }
     resp_integer(call->out, (int64_t)removed);
@@ -158,7 +158,7 @@ static bool swap(struct call *call, uint32_t index, void *arg) {
     struct buf news = {0};
     (void)index;
     databases_swap(call->node, numbers[0], numbers[1], call->now_ms);
-    stamps_note_order(call->node, call->now_ms, &news);
+    cluster_facts_note_order(call->node, call->now_ms, &news);
     call_tell_groups(call, &news);
     return true;
 }

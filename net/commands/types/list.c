@@ -261,7 +261,7 @@ static void cmd_lrem(struct call *call) {
 static void take_items(struct call *call, size_t key, const struct place *place, bool right, uint64_t want) {
     uint64_t length = length_of(place);
     if (want > length) want = length;
-    call_pops(call, key, place, want == length);
+    doctor_sample_pop(call, key, place, want == length);
     struct ranks r = right ? (struct ranks){length - want, length} : (struct ranks){0, want};
     put_items(call, place, r, right);
     remove_items(call, place, r);
@@ -285,7 +285,7 @@ static void pop(struct call *call, bool right) {
         take_items(call, 1, &place, right, (uint64_t)want);
     } else {
         uint64_t last = length_of(&place) - 1, rank = right ? last : 0;
-        call_pops(call, 1, &place, !last);
+        doctor_sample_pop(call, 1, &place, !last);
         resp_bulk(call->out, text_at(&place, rank, &scratch));
         shard_remove_item(place.shard, place.ref, rank, call->now_ms);
     }
@@ -351,7 +351,7 @@ static void move(struct call *call, bool from_right, bool to_right) {
     }
     if (!list_at(call, 2, &to)) return;
     bool same = bytes_equal(call->argv[1], call->argv[2]);
-    if (!same) call_consumes(call, 1);
+    if (!same) doctor_sample_consume(call, 1);
     uint64_t rank = from_right ? length_of(&from) - 1 : 0;
     buf_put_bytes(&text, text_at(&from, rank, &scratch)); /* a copy, since the write may move the item */
     shard_insert_item(to.shard, to.ref, to_right ? length_of(&to) : 0, buf_bytes(&text), call->now_ms);

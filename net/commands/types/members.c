@@ -66,7 +66,7 @@ void members_sort(struct members *m) {
 }
 
 bool members_fit(struct call *call, size_t *work, size_t count, size_t name_bytes) {
-    return fitting_take(call, work, count * sizeof(struct scored_member) + name_bytes);
+    return reply_limit_reserve(call, work, count * sizeof(struct scored_member) + name_bytes);
 }
 
 void store_members(struct call *call, struct bytes key, const struct members *m, enum key_type type) {

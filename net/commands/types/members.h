@@ -26,7 +26,7 @@ struct scored_member *members_find(const struct members *m, struct bytes name); 
 void members_copy(struct members *m);
 void members_sort(struct members *m); /* by score, then by name */
 
-/* Counts what members_add and members_copy will take for so many members (fitting_take). */
+/* Counts what members_add and members_copy will take for so many members (reply_limit_reserve). */
 bool members_fit(struct call *call, size_t *work, size_t count, size_t name_bytes) MUST_CHECK;
 /* Replaces a key by a set or a sorted set with these members, and replies with their number. Call members_copy before. */
 void store_members(struct call *call, struct bytes key, const struct members *m, enum key_type type);

@@ -145,7 +145,7 @@ static void reply_matches(struct call *call, const struct match *matches, size_t
 
 static void reply_lcs(struct call *call, struct lcs *l, const struct lcs_options *o) {
     size_t work = 0;
-    if (!fitting_take(call, &work, (l->a.len + 1) * (l->b.len + 1) * sizeof *l->table)) return;
+    if (!reply_limit_reserve(call, &work, (l->a.len + 1) * (l->b.len + 1) * sizeof *l->table)) return;
     fill(l);
     uint32_t len = at(l, l->a.len, l->b.len);
     if (o->len) {
@@ -162,7 +162,7 @@ static void reply_lcs(struct call *call, struct lcs *l, const struct lcs_options
         mem_free(matches);
     }
     mem_free(l->table);
-    fitting_give(call, work);
+    reply_limit_release(call, work);
 }
 
 static void cmd_lcs(struct call *call) {

@@ -82,12 +82,12 @@ static bool is_shown(const struct call *call, struct bytes stored_name) {
 /* The replies are copied once their number is known, so they must fit twice. */
 static void add_found(struct found *f, struct bytes text) {
     size_t bytes = 2 * (f->replies.len + text.len);
-    if (bytes > 2 * RESP_SHORT_BYTES && bytes > fitting_room(f->call)) f->refused_bytes = bytes;
+    if (bytes > 2 * RESP_SHORT_BYTES && bytes > reply_limit_bytes(f->call)) f->refused_bytes = bytes;
     if (!f->refused_bytes) resp_bulk(&f->replies, text);
 }
 
 static void put_found(struct call *call, const struct found *f) {
-    if (f->refused_bytes) fitting_refuse(call, f->refused_bytes);
+    if (f->refused_bytes) reply_limit_refuse(call, f->refused_bytes);
     resp_put(call->out, buf_bytes(&f->replies));
 }
 

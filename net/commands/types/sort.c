@@ -37,13 +37,13 @@ struct sort {
     struct bytes destination;
     struct buf stored; /* the texts to store, one after the other, and their lengths */
     size_t *lens, stored_count;
-    size_t work;     /* see fitting_take */
+    size_t work;     /* see reply_limit_reserve */
     bool is_refused; /* by that */
 };
 
 static void sort_fini(struct sort *s) {
     for (size_t i = 0; i < s->count; i++) mem_free(s->items[i].copy);
-    fitting_give(s->call, s->work);
+    reply_limit_release(s->call, s->work);
     mem_free(s->gets);
     mem_free(s->lens);
     buf_fini(&s->stored);
@@ -239,7 +239,7 @@ static bool arrange(struct sort *s, const struct place *place) {
     bool has_order = s->in_order && (place->type == KEY_ZSET || place->type == KEY_LIST);
     size_t first = 0, end = place->key ? (size_t)key_field_count(place->key, place->type) : 0;
     if (has_order) clamp(s, end, &first, &end);
-    if (!fitting_take(s->call, &s->work, (end - first) * (sizeof *s->items + 2 * sizeof(void *)))) return false; /* qsort needs the pointers */
+    if (!reply_limit_reserve(s->call, &s->work, (end - first) * (sizeof *s->items + 2 * sizeof(void *)))) return false; /* qsort needs the pointers */
     if (has_order) {
         collect_in_order(s, place);
         return true;
@@ -261,7 +261,7 @@ static bool arrange(struct sort *s, const struct place *place) {
 /* Replies with a text, or keeps a copy of it to store. */
 static void put(struct sort *s, struct bytes text) {
     if (s->stores) {
-        s->is_refused = s->is_refused || !fitting_take(s->call, &s->work, text.len);
+        s->is_refused = s->is_refused || !reply_limit_reserve(s->call, &s->work, text.len);
         if (s->is_refused) return;
         s->lens[s->stored_count++] = text.len;
         buf_put_bytes(&s->stored, text);
@@ -288,7 +288,7 @@ static bool put_all(struct sort *s) {
     size_t first, end, start = call->out->len;
     clamp(s, s->count, &first, &end);
     size_t count = (end - first) * (s->get_count ? s->get_count : 1);
-    if (s->stores && !fitting_take(call, &s->work, count * sizeof *s->lens)) return false;
+    if (s->stores && !reply_limit_reserve(call, &s->work, count * sizeof *s->lens)) return false;
     if (s->stores)
         s->lens = mem_alloc((count + 1) * sizeof *s->lens);
     else

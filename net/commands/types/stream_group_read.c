@@ -45,7 +45,7 @@ static bool read_options(struct call *call, struct reading *r) {
     size_t i = 1;
     *r = (struct reading){.deadline_us = call->mono_us, .bytes_max = REPLY_BYTES_MAX};
     if (call->session && call->session->host->out_bytes_max / 2 < r->bytes_max) r->bytes_max = call->session->host->out_bytes_max / 2;
-    size_t room = fitting_room(call) / 4; /* the entries are copied once, and have heads */
+    size_t room = reply_limit_bytes(call) / 4; /* the entries are copied once, and have heads */
     if (room < r->bytes_max) r->bytes_max = room;
     for (; i < call->argc && !r->first_key; i++) {
         struct bytes word = call->argv[i];
@@ -383,7 +383,7 @@ static void cmd_xreadgroup(struct call *call) {
     if (!read_options(call, &r)) return;
     r.after = mem_alloc((r.streams + 1) * sizeof *r.after);
     for (size_t i = 0; good && i < r.streams; i++) good = read_after(call, &r, i);
-    if (good) call_consumes(call, r.first_key);
+    if (good) doctor_sample_consume(call, r.first_key);
     if (good) read_streams(call, &r);
     mem_free(r.after);
 }

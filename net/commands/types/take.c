@@ -63,7 +63,7 @@ void take_or_wait(struct call *call, const struct taking *t) {
     bool waited = waiters_have(call->session), over = deadline_us <= call->mono_us;
     int64_t retry_us = deadline_us;
     size_t keys = t->take.keys;
-    call_consumes(call, t->take.first_key);
+    doctor_sample_consume(call, t->take.first_key);
     if (waits_in_pause(call, &retry_us)) keys = 0;
     for (size_t key = t->take.first_key; key < t->take.first_key + keys; key++) {
         struct place place = call_place(call, call->argv[key]);

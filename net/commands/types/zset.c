@@ -427,7 +427,7 @@ static void cmd_zrangestore(struct call *call) {
     take_members(&found, &from, ranks, false);
     store_members(call, call->argv[1], &found, KEY_ZSET);
     members_fini(&found);
-    fitting_give(call, work);
+    reply_limit_release(call, work);
 }
 
 static void remove_ranks(struct call *call, struct place *place, struct ranks r) {
@@ -479,7 +479,7 @@ static void pop(struct call *call, bool highest) {
     if (call->argc == 3 && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &want)) return;
     if (!zset_at(call, 1, &place)) return;
     struct ranks r = end_of(&place, highest, (uint64_t)want);
-    if (place.key) call_pops(call, 1, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
+    if (place.key) doctor_sample_pop(call, 1, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
     if (call->argc == 2)
         put_one(call, &place, r);
     else
@@ -494,7 +494,7 @@ static void cmd_zpopmax(struct call *call) { pop(call, true); }
 static void serve_members(struct call *call, size_t key, const struct take *take) {
     struct place place = call_place(call, call->argv[key]);
     struct ranks r = end_of(&place, take->last, take->want);
-    call_pops(call, key, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
+    doctor_sample_pop(call, key, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
     struct walk walk = walk_from(&place, r, take->last);
     resp_array(call->out, 2);
     resp_bulk(call->out, call->argv[key]);

@@ -28,14 +28,14 @@ static const char *refusal_of(const struct voter *v) {
 static struct voter_view view_of(const struct voter *v) {
     const struct raft_log *l = &v->raft_log;
     uint64_t leadership = v->member.is_broken ? 0 : v->leadership;
-    return (struct voter_view){v->epoch,
-                               leadership,
-                               l->lineage,
-                               l->before,
-                               v->commit,
-                               l->snapshot.index,
-                               snapshot_is_wanted(v),
-                               l->bytes,
+    return (struct voter_view){.epoch = v->epoch,
+                               .leadership = leadership,
+                               .lineage = l->lineage,
+                               .before = l->before,
+                               .commit = v->commit,
+                               .snapshot = l->snapshot.index,
+                               .wants_snapshot = snapshot_is_wanted(v),
+                               .log_bytes = l->bytes,
                                .refusal = refusal_of(v),
                                .disk_fails = v->disk.has_failed || v->disk.snapshot_failed};
 }

@@ -245,7 +245,7 @@ static enum rule_status dispatch(struct rule_participant *p, const struct transf
 static uint64_t hash_of_order(struct node *node) {
     if (!node_enter(node, node->databases.shard)) return gossip_self(node->gossip).node; /* it differs, so the leader asks again */
     struct database_order order = databases_order(&node->databases);
-    uint64_t clock = stamps_order_clock(node, node_now(node).wall_ms);
+    uint64_t clock = cluster_facts_order_clock(node, node_now(node).wall_ms);
     node_unlock(node, node->databases.shard);
     return hash_content(bytes_of(order.stored, sizeof order.stored), clock);
 }

@@ -397,11 +397,11 @@ static void respond(struct client *c, struct buf *out) {
         sync_token_make(c->session, take_last(&replies), head.sync_token, ++c->sync_tokens, &sync_token);
         head.sync_token = buf_bytes(&sync_token);
     }
-    fitting_begin(&call);
+    reply_limit_begin(&call);
     put_body(c, replies, &head, out);
     rest_insert_head(out, at, &head);
     bool fits = !resp_guard.is_refused;
-    fitting_end(&call);
+    reply_limit_end(&call);
     buf_fini(&sync_token);
     if (!fits) out->len = at, refuse_long_replies(c, out);
     if (fits) end_request(c, &head);

@@ -126,11 +126,11 @@ static unsigned read_json(struct rest_commands *c, struct buf *body, struct sess
     if (values > s->host->limits.args_max) return FAIL(413, "ERR the request has more than %zu arguments", s->host->limits.args_max);
     struct buf unread = {0};
     struct call call = {.session = s, .out = &unread};
-    bool fits = fitting_take(&call, &work, values * VALUE_BYTES);
+    bool fits = reply_limit_reserve(&call, &work, values * VALUE_BYTES);
     buf_fini(&unread);
     if (!fits) return FAIL(413, "ERR the commands of the request would exceed maxmemory-clients; send fewer at once");
     unsigned status = parse_json(c, body, s, error);
-    fitting_give(&call, work);
+    reply_limit_release(&call, work);
     return status;
 }
 

@@ -22,7 +22,8 @@ static void list_records(struct node *node, struct buf *out) {
         if (field_name(f).len && field_name(f).data[0] == FIELD_PREFIX) pack_text(out, field_name(f));
 }
 
-/* Removes the record of the running migration, or all others. One that stays costs at most a grace period. */
+/* Removes the record of the running migration, or all others. A record that is not removed is safe: at worst, an absent member loses its
+ * grace period. */
 static void remove_records(struct migrator *m, bool own) {
     struct node *node = m->node;
     struct buf all = {0};

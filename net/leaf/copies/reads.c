@@ -22,12 +22,12 @@ static inline bool needs_touch(const struct copy *c) { return c->uses < COPY_USE
 static inline bool run_handler(struct call *call, const struct copy *c, bool is_stale, bool is_leased) {
     size_t before = call->out->len;
     copied_key = (struct copied_key){.version = c->version, .is_copy = true, .is_stale = is_stale, .is_leased = is_leased};
-    fitting_begin(call);
+    reply_limit_begin(call);
     if (call->session->tracking)
         client_caches_read(call, c);
     else
         call->command->handler(call);
-    fitting_end(call);
+    reply_limit_end(call);
     copied_key.is_copy = false;
     if (copied_key.needs_member) call->out->len = before;
     return !copied_key.needs_member;
@@ -44,13 +44,13 @@ static bool read_shared(struct copies *all, struct call *call, unsigned reader) 
     uint32_t index = call->first_shard;
     struct shard *shard = all->node->shards[index];
     bool exists;
-    if (!shard_enter(shard, reader) && !(shard_is_hot(shard, reader, call->first_ref.hash) && node_open(all->node, index, reader)))
+    if (!shard_try_begin_read(shard, reader) && !(shard_is_hot(shard, reader, call->first_ref.hash) && node_open(all->node, index, reader)))
         return false;
     const struct copy *c = copy_find(all, index, call->first_ref.hash);
     bool has_run = is_hit(all, c, call) && is_followed(all, c) && !needs_touch(c) && !call->session->tracking &&
                    shard_read_changes_nothing(shard, call->first_ref, call->command->shares == SHARES_ANY, call->now_ms, &exists) &&
                    run_handler(call, c, c->is_marked_stale, false);
-    shard_leave(shard, reader);
+    shard_end_read(shard, reader);
     return has_run;
 }
 

@@ -228,7 +228,7 @@ static void reply_records(struct call *call, struct key_cursor *cursor, const st
     struct buf records = {0};
     enum packed packed;
     do packed = key_slices_pack(cursor, &key, &records);
-    while (packed == PACKED_PART && records.len < min_u64(READ_BYTES, fitting_room(call) / 4));
+    while (packed == PACKED_PART && records.len < min_u64(READ_BYTES, reply_limit_bytes(call) / 4));
     buf_put_byte(&records, packed == PACKED_PART);
     if (packed == PACKED_NOTHING)
         resp_error(call->out, "ERR the value has a type that this version of anneal does not know, so it cannot be copied or renamed here");

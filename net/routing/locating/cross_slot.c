@@ -114,8 +114,8 @@ static enum cross_slot_remedy remedy_for(const struct call *call) {
 
 static void count(const struct call *call, const struct command *c, const struct span *span, enum cross_slot_fate fate) {
     const struct session *s = call->session;
-    if (fate == CROSS_SLOT_REFUSED && sign_is_sampled(call, SIGN_CROSS_SLOT, span->other))
-        sign_cross_slot(call, span->other, remedy_for(call));
+    if (fate == CROSS_SLOT_REFUSED && doctor_takes_sample(call, SIGN_CROSS_SLOT, span->other))
+        doctor_note_cross_slot(call, span->other, remedy_for(call));
     atomic_bool *is_logged = &s->host->router->has_logged_cross_slot[command_number(c)][fate];
     count_up(&s->counts->cross_slot[command_number(c)][fate], 1);
     if (!atomic_load_explicit(is_logged, memory_order_relaxed) && !atomic_exchange(is_logged, true)) log_first(c, span, fate);

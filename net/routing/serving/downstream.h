@@ -1,5 +1,5 @@
 /* A **downstream** is a node that forwards requests here, on one stream (forwarding/protocol.h). This file reads the items that concern the
- * whole stream, and passes those of each session on to a share (served_sessions.h).
+ * whole stream, and passes those of each session on to its runner (served_sessions.h).
  *
  * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/decided/leadership.c), or the serving code of a node in a
  * group (net/groups/serving.h). Threads: one at a time, unless a field says otherwise. */
@@ -34,15 +34,15 @@ struct downstream {
     size_t held_bytes;     /* taken from `out` by the owner, but not sent yet */
     size_t notice_bytes;   /* upper bound of the pending events and invalidations */
     struct {
-        _Atomic int64_t bytes;               /* of replies that are not on the stream yet, here and in all shares. Any thread */
-        int64_t own_bytes;                   /* the part of `out` and held_bytes */
-        struct share *_Atomic sends_longest; /* its longest reply does not count (forwarding/pieces.h). Any thread */
+        _Atomic int64_t bytes;                         /* of replies that are not on the stream yet, here and in all runners. Any thread */
+        int64_t own_bytes;                             /* the part of `out` and held_bytes */
+        struct served_sessions *_Atomic sends_longest; /* its longest reply does not count (forwarding/pieces.h). Any thread */
     } unsent;
 
     /* The state of other files. Each pointer may be NULL. */
     struct forwarded_scripts *scripts;
     struct session *listener;                 /* tracks keys for the downstream, in a group */
-    struct group_shares *shares;              /* net/groups/runners.h */
+    struct group_served_list *served_list;    /* net/groups/runners.h */
     struct relayed_writes *relayed;           /* net/groups/relayed_writes.h */
     struct downstream_copies *_Atomic copies; /* invalidation/copy_streams.h. Any thread */
     pthread_mutex_t copies_lock;              /* held to create, add to or end `copies` */
@@ -75,7 +75,7 @@ struct downstream_owner {
     /* Reads an item that only this kind of owner gets, or calls unpack_fail. */
     void (*take_item)(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u);
     void (*follow_wants)(struct downstreams *peers);                    /* a downstream has changed its WANT, or has closed */
-    void (*retire)(struct downstreams *peers, struct downstream *peer); /* ends the shares of a closed one, and then frees it */
+    void (*retire)(struct downstreams *peers, struct downstream *peer); /* ends the sessions of a closed one, and then frees it */
 };
 
 struct downstream *downstreams_find(const struct downstreams *peers, uint64_t stream); /* NULL: there is none */

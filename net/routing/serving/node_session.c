@@ -46,8 +46,8 @@ static void take_head(struct node_session *v, const struct node_head *h) {
     s->request_tag = h->request_tag;
     s->noloop = h->noloop;
     s->report = h->flags & FORWARDED_REPORTS ? &v->request->report : NULL;
-    v->request->listener = v->share->listener;
-    v->request->tracks = h->flags & FORWARDED_TRACKS && (s->host->front || v->share->listener);
+    v->request->listener = v->served->listener;
+    v->request->tracks = h->flags & FORWARDED_TRACKS && (s->host->front || v->served->listener);
     v->request->is_part = h->flags & FORWARDED_PART;
     v->request->hops = h->flags % FORWARDED_REPORTS / FORWARDED_HOP;
     v->request->report.slower_us = h->slower_us;
@@ -62,11 +62,11 @@ static void prepare(struct node_session *v, struct node_request *r) {
     struct session *s = v->base.client;
     if (!r->has_same_head) take_head(v, r->head);
     atomic_store_explicit(&s->database, r->head->database, memory_order_relaxed);
-    if (v->request->tracks) atomic_store(&v->share->is_tracking, true);
+    if (v->request->tracks) atomic_store(&v->served->is_tracking, true);
     s->position = v->request->number = r->number;
     if (r->head->renames.len) buf_set(&v->request->renames, r->head->renames);
     v->request->lasts_ms = 0;
-    v->request->waiting_bytes = share_waiting_bytes(v->share);
+    v->request->waiting_bytes = served_waiting_bytes(v->served);
     v->relayed = s->routing->numbers;
     v->request->attached = r->attached;
     r->attached = (struct attached){0};
@@ -96,15 +96,15 @@ static unsigned reply_flags(const struct session *s) {
 
 /* If a request is forwarded again, no node tracks its keys for the downstream. So all its copies are invalidated. */
 static void drop_copies(struct node_session *v) {
-    pack_number(&v->share->stale, ITEM_STALE);
-    pack_number(&v->share->stale, SLOTS);
-    if (v->share->wants & WANT_CHANGED) pack_number(&v->share->out, ITEM_FLUSHED);
+    pack_number(&v->served->stale, ITEM_STALE);
+    pack_number(&v->served->stale, SLOTS);
+    if (v->served->wants & WANT_CHANGED) pack_number(&v->served->out, ITEM_FLUSHED);
 }
 
 static void put_dependencies(struct node_session *v, bool is_relayed) {
     struct buf items = {0};
     dependencies_end_request(v->base.client->dependencies, &items);
-    if (is_relayed) downstream_copies_note_relayed(&v->share->stale, buf_bytes(&items));
+    if (is_relayed) downstream_copies_note_relayed(&v->served->stale, buf_bytes(&items));
     report_dependencies(&v->request->report, buf_bytes(&items));
     buf_fini(&items);
 }
@@ -112,8 +112,8 @@ static void put_dependencies(struct node_session *v, bool is_relayed) {
 /* A reply that is in the Raft log must not be overtaken by INDEX, and one that a client caches not by its invalidation. */
 static bool goes_in_pieces(const struct node_session *v, const struct node_request *r) {
     if (v->base.out.len < LONG_REPLY_BYTES || v->base.out.len > UINT32_MAX) return false;
-    if ((r->is_logged && v->base.client->host->front) || (v->request->tracks && v->share->wants & WANT_CHANGED)) return false;
-    return gossip_level(downstream_gossip(v->share->whole)) >= LEVEL_FORWARD_PIECES;
+    if ((r->is_logged && v->base.client->host->front) || (v->request->tracks && v->served->wants & WANT_CHANGED)) return false;
+    return gossip_level(downstream_gossip(v->served->whole)) >= LEVEL_FORWARD_PIECES;
 }
 
 /* Packs the origin and the reply, and returns the latter. */
@@ -121,7 +121,7 @@ static struct bytes pack_reply(const struct node_session *v, struct bytes reply,
     const struct remote_request *r = v->request;
     const struct session *s = v->base.client;
     uint8_t *at = pack_at_begin(packed, 9, reply.len + r->posts.len + r->reads.len);
-    if (s->host->front) at = pack_number_at(at, v->share->whole->origin); /* for the Raft log */
+    if (s->host->front) at = pack_number_at(at, v->served->whole->origin); /* for the Raft log */
     size_t start = (size_t)(at - packed->data);
     at = pack_number_at(at, v->number);
     at = pack_number_at(at, r->number);
@@ -137,19 +137,19 @@ static struct bytes pack_reply(const struct node_session *v, struct bytes reply,
 
 static void put_reply(struct node_session *v, const struct node_request *r) {
     struct session *s = v->base.client;
-    struct buf *packed = &v->share->runner->packed, *out = &v->share->out;
+    struct buf *packed = &v->served->runner->packed, *out = &v->served->out;
     bool is_relayed = s->routing->numbers != v->relayed;
     s->closing |= out->len > s->host->out_bytes_max;
     if (v->request->tracks && is_relayed) buf_put(&v->request->reads, "\0", 2); /* a key, so that FLUSHED finds a client */
     if (s->dependencies) put_dependencies(v, is_relayed);
     v->base.unread_bytes += v->base.out.len + v->request->report.records.len;
-    if (goes_in_pieces(v, r)) share_send_in_pieces(v);
+    if (goes_in_pieces(v, r)) served_send_in_pieces(v);
     struct bytes item = pack_reply(v, buf_bytes(&v->base.out), packed);
     pack_at_end(out, pack_text_at(pack_number_at(pack_at_begin(out, 2, item.len), ITEM_REPLY), item));
     report_clear(&v->request->report);
     bool has_unlisted_reads = v->request->listener && v->request->reads.len >= TRACKED_READS_BYTES_MAX;
-    if (v->share->wants && (is_relayed || has_unlisted_reads)) drop_copies(v);
-    v->share->runner->note_reply(v->share, s, r->is_logged ? buf_bytes(packed) : (struct bytes){0});
+    if (v->served->wants && (is_relayed || has_unlisted_reads)) drop_copies(v);
+    v->served->runner->note_reply(v->served, s, r->is_logged ? buf_bytes(packed) : (struct bytes){0});
     buf_empty(packed, KEPT_BYTES);
     buf_empty(&v->base.out, KEPT_BYTES);
     remote_request_fini(v->request);
@@ -214,20 +214,20 @@ static void run_commands(struct node_session *v, struct node_request *r) {
 static struct node_request *keep(struct node_session *v, struct node_request *r) {
     if (r->bytes) return r;
     struct node_request *copy = node_request_copy(r);
-    node_runner_charge(v->share->runner, (int64_t)copy->bytes);
+    node_runner_charge(v->served->runner, (int64_t)copy->bytes);
     return copy;
 }
 
 static void drop(struct node_session *v, struct node_request *r) {
     if (!r || !r->bytes) return;
-    node_runner_charge(v->share->runner, -(int64_t)r->bytes);
+    node_runner_charge(v->served->runner, -(int64_t)r->bytes);
     attached_fini(&r->attached);
     mem_free(r);
 }
 
 static void reply_or_park(struct node_session *v, struct node_request *r) {
     if (v->request->must_be_undone) {
-        v->share->runner->stopped = (struct forwarded_id){v->share->whole->origin, v->number, r->number};
+        v->served->runner->stopped = (struct forwarded_id){v->served->whole->origin, v->number, r->number};
         v->base.runner->is_halted = true;
     }
     v->parked = v->base.client->wait.parked ? keep(v, r) : NULL;
@@ -239,9 +239,9 @@ static void reply_or_park(struct node_session *v, struct node_request *r) {
 static void begin(struct remote_session *s, struct remote_task *task) {
     struct node_session *v = (struct node_session *)s;
     struct node_request *r = (struct node_request *)task;
-    const struct forwarded_id *stopped = &v->share->runner->stopped;
+    const struct forwarded_id *stopped = &v->served->runner->stopped;
     prepare(v, r);
-    if (stopped->number == r->number && stopped->session == v->number && stopped->origin == v->share->whole->origin)
+    if (stopped->number == r->number && stopped->session == v->number && stopped->origin == v->served->whole->origin)
         resp_error(&s->out, "ERR " SCRIPTS_TOO_LONG);
     else if (r->was_killed)
         resp_error(&s->out, "ERR " SCRIPTS_KILLED);
@@ -252,7 +252,7 @@ static void begin(struct remote_session *s, struct remote_task *task) {
 
 static void retry(struct remote_session *s) {
     struct node_session *v = (struct node_session *)s;
-    if (v->request->tracks) atomic_store(&v->share->is_tracking, true);
+    if (v->request->tracks) atomic_store(&v->served->is_tracking, true);
     if (remote_session_retry(s) && !s->client->closing && goes_on(v, v->parked)) run_commands(v, v->parked);
     reply_or_park(v, v->parked);
 }
@@ -270,7 +270,7 @@ static void end_turn(struct remote_session *s) {
     struct node_session *v = (struct node_session *)s;
     const struct session *c = s->client;
     if (!s->out.len) buf_empty(&s->out, IDLE_BYTES);
-    if (v->has_left && !(routing_has_pending(c) && (cross_rename_has_begun(c) || split_exec_has_begun(c)))) share_end_session(v);
+    if (v->has_left && !(routing_has_pending(c) && (cross_rename_has_begun(c) || split_exec_has_begun(c)))) served_end_session(v);
 }
 
 void node_session_take(struct node_session *v, struct node_request *r) {
@@ -280,13 +280,13 @@ void node_session_take(struct node_session *v, struct node_request *r) {
         remote_session_add(&v->base, &keep(v, r)->task);
 }
 
-struct node_session *node_session_new(struct share *share, uint64_t number) {
-    static const struct decoder decoder = {share_has_room, begin, retry, look_ahead, end_turn};
+struct node_session *node_session_new(struct served_sessions *served, uint64_t number) {
+    static const struct decoder decoder = {served_has_room, begin, retry, look_ahead, end_turn};
     struct node_session *v = mem_alloc(sizeof *v);
     char address[32];
-    *v = (struct node_session){.share = share, .number = number};
-    snprintf(address, sizeof address, "node-%016llx:0", (unsigned long long)share->whole->node);
-    remote_session_init(&v->base, &share->runner->base, &decoder, address);
+    *v = (struct node_session){.served = served, .number = number};
+    snprintf(address, sizeof address, "node-%016llx:0", (unsigned long long)served->whole->node);
+    remote_session_init(&v->base, &served->runner->base, &decoder, address);
     session_routing(v->base.client)->is_remote = true;
     v->request = session_remote(v->base.client);
     return v;
@@ -307,26 +307,26 @@ void node_session_free(struct node_session *v) {
 static const struct node_session *node_session_of(const struct session *s) { return session_remote(s) ? s->owner : NULL; }
 
 struct downstream *remote_downstream(const struct session *s) {
-    return ((const struct node_session *)s->owner)->share->whole;
+    return ((const struct node_session *)s->owner)->served->whole;
 }
 
 /* The messages of a slow script let those of other clients pass. */
 void remote_note_message(const struct session *s) {
     const struct node_session *v = node_session_of(s);
-    if (v && !remote_session_is_aside(&v->base) && v->share->runner->note_message) v->share->runner->note_message(v->share);
+    if (v && !remote_session_is_aside(&v->base) && v->served->runner->note_message) v->served->runner->note_message(v->served);
 }
 
 /* A request without a report is from below format level 3, which has neither BUSY nor KILLED. */
 static void note_busy(const struct session *s, enum busy busy) {
     const struct node_session *v = node_session_of(s);
-    if (v && s->report && v->share->runner->note_busy) v->share->runner->note_busy(v->share->runner, busy);
+    if (v && s->report && v->served->runner->note_busy) v->served->runner->note_busy(v->served->runner, busy);
 }
 
 void remote_script_is_busy(const struct session *s, bool is_function) { note_busy(s, is_function ? BUSY_FUNCTION : BUSY_SCRIPT); }
 
 void remote_script_ends(const struct session *s, bool was_killed) {
     const struct node_session *v = node_session_of(s);
-    if (v && s->report && was_killed) downstream_send_at_once(v->share->whole, ITEM_KILLED, v->number, v->request->number);
+    if (v && s->report && was_killed) downstream_send_at_once(v->served->whole, ITEM_KILLED, v->number, v->request->number);
     note_busy(s, BUSY_NOT);
 }
 

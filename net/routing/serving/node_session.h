@@ -1,5 +1,5 @@
 /* The decoder (runner.h) for the clients of other nodes. Nodes trust each other, so a request brings its own user and rights. A session
- * runs one request at a time, and puts the reply into its share at once. */
+ * runs one request at a time, and puts the reply into the `out` of its served_sessions at once. */
 #ifndef ANNEAL_NET_ROUTING_SERVING_NODE_SESSION_H
 #define ANNEAL_NET_ROUTING_SERVING_NODE_SESSION_H
 
@@ -11,7 +11,7 @@
 
 struct node_session {
     struct remote_session base; /* must be first */
-    struct share *share;
+    struct served_sessions *served;
     uint64_t number;
     struct remote_request *request; /* in base.client */
     struct node_request *parked;    /* may be NULL */
@@ -26,7 +26,7 @@ struct node_session {
     bool has_left;           /* END has come */
 };
 
-struct node_session *node_session_new(struct share *share, uint64_t number);
+struct node_session *node_session_new(struct served_sessions *served, uint64_t number);
 void node_session_free(struct node_session *v);
 void node_session_take(struct node_session *v, struct node_request *r); /* runs or copies it. The caller ends the turn */
 

@@ -1,5 +1,5 @@
-/* A **share** is the part of a downstream (downstream.h) that one runner serves: some of its sessions, and their replies. The Raft leader
- * has one share of each downstream, and a node in a group has one for each client thread. The owner collects the replies from `out`.
+/* The sessions of one downstream (downstream.h) that one runner serves, and their replies. The Raft leader has one served_sessions for
+ * each downstream, and a node in a group has one for each client thread. The owner collects the replies from `out`.
  *
  * Threads: the runner's. */
 #ifndef ANNEAL_NET_ROUTING_SERVING_SERVED_SESSIONS_H
@@ -14,8 +14,8 @@ struct forwarded_id {
     uint64_t origin, session, number;
 };
 
-/* The owner sets the first two fields and the rest to zero, and adds the share to its runner's list. */
-struct share {
+/* The owner sets the first two fields and the rest to zero, and adds the struct to its runner's list. */
+struct served_sessions {
     struct node_runner *runner;
     struct downstream *whole;
     struct fifo_link link;
@@ -35,8 +35,8 @@ struct share {
     struct {
         struct fifo stalled;
         struct long_replies long_replies;
-        size_t backlog;     /* bytes on the stream, with the owner and in other shares */
-        int64_t counted;    /* this share's part of whole->unsent */
+        size_t backlog;     /* bytes on the stream, with the owner and in other runners */
+        int64_t counted;    /* these sessions' part of whole->unsent */
         size_t counted_out; /* out.len at that time */
     } flow;
 };
@@ -45,10 +45,10 @@ struct share {
 struct node_runner {
     struct runner base; /* must be first */
     /* Called for each reply. `outcome` is empty unless the request is logged. At the leader, it is the origin and the packed reply. */
-    void (*note_reply)(struct share *share, const struct session *s, struct bytes outcome);
-    void (*note_message)(struct share *share);                /* a request publishes one; may be NULL */
+    void (*note_reply)(struct served_sessions *served, const struct session *s, struct bytes outcome);
+    void (*note_message)(struct served_sessions *served);     /* a request publishes one; may be NULL */
     void (*note_busy)(struct node_runner *r, enum busy busy); /* a slow script begins or ceases to hold the thread; may be NULL */
-    struct fifo shares;
+    struct fifo served_list;
     /* The last request whose script timed out after writing. It gets an error if it is resent. The runner halts at that timeout, and the
      * leader must drop all writes since the last Raft batch. */
     struct forwarded_id stopped;
@@ -58,22 +58,22 @@ struct node_runner {
 
 int64_t node_runner_step(struct node_runner *r, int64_t now_us); /* also sends long replies; returns when it is due again */
 void node_runner_charge(struct node_runner *r, int64_t bytes);   /* changes held_bytes */
-void node_runner_fini(struct node_runner *r);                    /* its shares have ended */
+void node_runner_fini(struct node_runner *r);                    /* its sessions have ended */
 
 /* Runs the requests that need not wait. Their session must not be aside. False: the items are malformed. */
-bool share_take(struct share *share, const struct session_items *items);
-bool share_has_aside(const struct share *share, const uint64_t *session); /* NULL stands for any session */
-bool share_is_idle(const struct share *share);                            /* no unanswered request has changed anything */
-void share_count_unsent(struct share *share);                             /* after the owner has taken `out` */
-void share_drop_long_requests(struct share *share);
-void share_end_sessions(struct share *share); /* except those that are aside */
-void share_fini(struct share *share);
+bool served_take(struct served_sessions *served, const struct session_items *items);
+bool served_has_aside(const struct served_sessions *served, const uint64_t *session); /* NULL stands for any session */
+bool served_is_idle(const struct served_sessions *served);                            /* no unanswered request has changed anything */
+void served_count_unsent(struct served_sessions *served);                             /* after the owner has taken `out` */
+void served_drop_long_requests(struct served_sessions *served);
+void served_end_sessions(struct served_sessions *served); /* except those that are aside */
+void served_fini(struct served_sessions *served);
 
 /* For node_session.c. */
 struct node_session;
-static inline size_t share_waiting_bytes(const struct share *share) { return share->out.len + share->flow.backlog; }
-bool share_has_room(struct remote_session *s);
-void share_send_in_pieces(struct node_session *v); /* takes the reply from the session's `out` */
-void share_end_session(struct node_session *v);
+static inline size_t served_waiting_bytes(const struct served_sessions *served) { return served->out.len + served->flow.backlog; }
+bool served_has_room(struct remote_session *s);
+void served_send_in_pieces(struct node_session *v); /* takes the reply from the session's `out` */
+void served_end_session(struct node_session *v);
 
 #endif

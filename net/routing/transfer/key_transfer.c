@@ -116,7 +116,7 @@ static bool write_dump(struct call *call, struct place *to, const struct key_tra
         restore_value(call, to, &value, until_ms);
     }
     rdb_value_fini(&value);
-    fitting_give(call, work);
+    reply_limit_release(call, work);
     return may;
 }
 

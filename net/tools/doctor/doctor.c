@@ -186,7 +186,7 @@ void doctor_open(struct host *h) {
     lock_init(&d->lock, LOCK_DOCTOR_FINDINGS);
     conflicts_hear_undone(h->node->conflicts, on_undone_delete, h);
     h->audit_log = audit_log_new();
-    h->node->removals.sign = gate_sign_removal;
+    h->node->removals.sign = gate_note_removal;
     answer_inquiries(h, key_answer_write);
 }
 

@@ -66,7 +66,7 @@ void evidence_widen(struct evidence *e, unsigned database, const struct key_list
 }
 
 void evidence_claim(struct evidence *e, uint64_t client, struct bytes key) {
-    struct claim_run *run = &e->claims[sign_bucket(key)];
+    struct claim_run *run = &e->claims[doctor_sample_bucket(key)];
     uint64_t id = hash_content(key, client);
     pthread_mutex_lock(&e->lock);
     *run = (struct claim_run){id, run->id ? 0 : run->releases};
@@ -74,7 +74,7 @@ void evidence_claim(struct evidence *e, uint64_t client, struct bytes key) {
 }
 
 unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key) {
-    struct claim_run *run = &e->claims[sign_bucket(key)];
+    struct claim_run *run = &e->claims[doctor_sample_bucket(key)];
     uint64_t id = hash_content(key, client);
     pthread_mutex_lock(&e->lock);
     unsigned releases = run->id == id ? ++run->releases : 0;
@@ -85,7 +85,7 @@ unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key)
 
 void evidence_lease(struct evidence *e, struct bytes key) {
     pthread_mutex_lock(&e->lock);
-    clue_keep_key(&e->leases[sign_bucket(key)], key);
+    clue_keep_key(&e->leases[doctor_sample_bucket(key)], key);
     pthread_mutex_unlock(&e->lock);
 }
 

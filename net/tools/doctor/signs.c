@@ -79,7 +79,7 @@ static bool is_random(struct bytes token) {
     return token.len >= TOKEN_BYTES_MIN && turns >= 3;
 }
 
-void sign_claim(const struct call *call, struct bytes value, int64_t until_ms) {
+void doctor_note_claim(const struct call *call, struct bytes value, int64_t until_ms) {
     struct bytes key = call->argv[1];
     if (!may_name_holder(value)) return;
     bool is_brief = claim_is_brief(call, until_ms);
@@ -96,7 +96,7 @@ static bool script_has_token(const struct call *script, struct bytes value) {
     return has && value.len > 1 && may_name_holder(value);
 }
 
-void sign_delete(const struct call *call, struct bytes key, const struct place *place) {
+void doctor_note_delete(const struct call *call, struct bytes key, const struct place *place) {
     struct scratch scratch;
     if (key_is_counter(place->key)) return;
     if ((call->holding && script_has_token(call->holding->call, place_text(place, &scratch))) ||
@@ -104,22 +104,22 @@ void sign_delete(const struct call *call, struct bytes key, const struct place *
         note(call, FINDING_MERGED_LOCKS, key);
 }
 
-void sign_release(const struct call *call) {
+void doctor_note_release(const struct call *call) {
     if (may_name_holder(call->argv[call->argc - 1])) note(call, FINDING_MERGED_LOCKS, call->argv[1]);
 }
 
 /* ------------------------------------------------------------------- queues */
 
-void sign_consume(const struct call *call, struct bytes key) { note(call, FINDING_MERGED_QUEUES, key); }
+void doctor_note_consume(const struct call *call, struct bytes key) { note(call, FINDING_MERGED_QUEUES, key); }
 
-void sign_pop(const struct call *call, struct bytes key) {
-    if (key_pattern_by_topic(key, TOPIC_QUEUE, NULL)) sign_consume(call, key);
+void doctor_note_pop(const struct call *call, struct bytes key) {
+    if (key_pattern_by_topic(key, TOPIC_QUEUE, NULL)) doctor_note_consume(call, key);
 }
 
 /* ------------------------------------------------- scripts and transactions */
 
 /* Redisson's locks are hashes, and semaphores are sorted sets. Bull's producers lose jobs before any worker runs, since INCR numbers them. */
-void sign_script(const struct call *script) {
+void doctor_note_script(const struct call *script) {
     struct key_list keys;
     struct key_pattern library;
     list_request(&keys, script);
@@ -132,7 +132,7 @@ void sign_script(const struct call *script) {
     evidence_widen(evidence_of(script), script->session->database, &keys);
 }
 
-void sign_exec(const struct call *exec) {
+void doctor_note_exec(const struct call *exec) {
     const struct transaction *t = exec->session->transaction;
     struct key_list keys;
     list_request(&keys, exec);
@@ -141,7 +141,7 @@ void sign_exec(const struct call *exec) {
     evidence_widen(evidence_of(exec), exec->session->database, &keys);
 }
 
-void sign_cross_slot(const struct call *call, struct bytes key, enum cross_slot_remedy remedy) {
+void doctor_note_cross_slot(const struct call *call, struct bytes key, enum cross_slot_remedy remedy) {
     struct clue clue = clue_of(call, FINDING_CROSS_SLOT);
     struct key_list keys;
     clue.remedy = remedy;
@@ -152,16 +152,16 @@ void sign_cross_slot(const struct call *call, struct bytes key, enum cross_slot_
 
 /* ------------------------------------------------------------------- leases */
 
-void sign_lease(const struct call *call, struct bytes key) { evidence_lease(evidence_of(call), key); }
+void doctor_note_lease(const struct call *call, struct bytes key) { evidence_lease(evidence_of(call), key); }
 
 /* ------------------------------------------------------------- revoked keys */
 
 /* A request that was running during the logout may still save its session, and a stale cookie may refresh it. Both are harmless. */
-void sign_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms) {
+void doctor_note_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms) {
     struct host *h = host_front(call->session->host);
     struct clue clue = clue_of(call, FINDING_REVOKED_WRITES);
     if (call->now_ms - revoked_ms < REQUEST_MS || !(call->command->flags & COMMAND_ADDS)) return;
-    if (h == call->session->host && !sign_is_sampled(call, SIGN_REVOKED_WRITE, key)) return; /* decided keys get no samples */
+    if (h == call->session->host && !doctor_takes_sample(call, SIGN_REVOKED_WRITE, key)) return; /* decided keys get no samples */
     if (!key_pattern_by_topic(key, TOPIC_LOCK, &clue.pattern)) clue.pattern = key_pattern_by_prefix(key);
     clue.count = 1;
     evidence_add(host_evidence(h), clue, key, NULL);

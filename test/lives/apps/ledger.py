@@ -1,7 +1,7 @@
 """A ledger without expiries: each order is counted, and added to a set. No write may be lost, at any format level."""
 from apps.application import Application
 
-ORDER_EVERY_S, BOOKS, NEW_BOOK_EVERY = 0.2, 3, 50
+ORDER_EVERY_S, FACT_SETS, NEW_BOOK_EVERY = 0.2, 3, 50
 
 
 class Ledger(Application):
@@ -9,13 +9,13 @@ class Ledger(Application):
     unless_evicted = ('an order is counted', 'an order is listed')
 
     def begin(self):
-        self.books = list(range(BOOKS))
+        self.books = list(range(FACT_SETS))
         self.schedule.every(ORDER_EVERY_S, self.order)
 
     def order(self, client, n):
         """The last book is replaced now and then, since a fault may leave nothing to judge in the old ones."""
-        self.books[-1] = BOOKS + n // NEW_BOOK_EVERY
-        count, orders = (f'ledger:{kind}:{self.books[n % BOOKS]}' for kind in ('count', 'orders'))
+        self.books[-1] = FACT_SETS + n // NEW_BOOK_EVERY
+        count, orders = (f'ledger:{kind}:{self.books[n % FACT_SETS]}' for kind in ('count', 'orders'))
         client.ask('count', count, [['INCR', count]])
         client.ask('list', orders, [['SADD', orders, n]], value=str(n))
 
