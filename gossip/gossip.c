@@ -80,7 +80,8 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     g->now = clock->now(clock->self);
     g->own.epoch = g->now.wall_ms > 0 ? (uint64_t)g->now.wall_ms : 0;
     past_set_self(config->replicas, config->self_index);
-    levels_start(g);
+    g->own.started_ms = g->own.epoch;
+    atomic_store(&g->own.awaits_cluster, config->new_cluster_ms > 0);
     time_start(g);
     g->replication->shards = mem_zero(config->shard_count, sizeof *g->replication->shards);
     lanes_init(&g->replication->publish.dirty, (config->shard_count + 63) / 64);
@@ -239,7 +240,6 @@ static int64_t do_what_is_due(struct gossip *g, enum gossip_event_kind event) {
     foreign_tick(g);
     one_way_tick(g);
     behind_tick(g);
-    next = min_i64(next, founding_tick(g));
     stable_tick(g);
     next = min_i64(next, histories_tick(g));
     next = min_i64(next, pulls_tick(g));
@@ -543,7 +543,7 @@ static void fill_info(struct gossip *g, const struct member *m, int64_t mono_us,
     address_show(m->address, out->address);
     memcpy(out->region, m->region, sizeof out->region);
     memcpy(out->group, m->group, sizeof out->group);
-    out->level_highest = m->levels.highest;
+    out->level_highest = m->level_highest;
     out->not_durable = m->replication->digests.not_durable;
     out->too_small = mono_us < m->replication->room.too_small_until_us;
     time_info(g, m, out);
@@ -556,7 +556,7 @@ static void fill_self(struct gossip *g, struct member_info *out) {
     address_show(g->config.address, out->address);
     snprintf(out->region, sizeof out->region, "%s", g->config.region);
     snprintf(out->group, sizeof out->group, "%s", g->config.group);
-    out->level_highest = LEVEL_HIGHEST;
+    out->level_highest = FORMAT_LEVEL;
     out->too_small = atomic_load(&g->replication->elsewhere.too_small);
     time_info(g, NULL, out);
     settings_info(g, NULL, out);

@@ -26,7 +26,7 @@
 #include "core/queues.h"
 #include "gossip/members/seal.h"
 #include "gossip/replication/retire.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "lattice/shard.h"
 #include "lattice/values/past.h"
 
@@ -37,7 +37,7 @@
 #define GOSSIP_REGION_MAX 33   /* the name of a region, with its terminating 0 */
 #define GOSSIP_GROUP_MAX 33    /* the name of a group, with its terminating 0 */
 #define GOSSIP_VOTER_ONLY "(voter-only)" /* the group of nodes with `voter only`. No group that can own slots has such a name */
-#define GOSSIP_REPORT_MAX 160  /* numbers that a node tells of itself; 16 below format level 3 */
+#define GOSSIP_REPORT_MAX 160  /* numbers that a node tells of itself */
 #define GOSSIP_SETTINGS_MAX 12 /* options that nodes compare */
 #define GOSSIP_SETTING_NAME_MAX 32
 
@@ -77,8 +77,7 @@ struct gossip_config {
     uint32_t self_index;    /* its index in replicas */
     struct keyring keys;
     const char *cluster_name; /* from which the tag of the keys was made */
-    /* Stands for the directory and the boot of the machine, so processes with one home never run at the same time. 0: this node tells nothing of
-     * itself (sender_info.c), as release b70f733. */
+    /* Stands for the directory and the boot of the machine, so processes with one home never run at the same time. */
     uint64_t home;
     const char *address; /* where peers reach this node */
     const char *region;  /* the name of this node's region; "": nodes without a region are one of their own (relay.c) */
@@ -96,9 +95,7 @@ struct gossip_config {
     /* True if the host of this address has refused a connection, so that no node runs there. Never blocks: gossip_step asks again and again,
      * with the lock of gossip. NULL: no address is silent. */
     bool (*is_vacant)(void *arg, const char *address);
-    unsigned level;           /* the format level at which this node starts (levels.c); 0: the first */
-    bool founds;              /* it goes to the highest level by itself when it is sure that the cluster is new */
-    int64_t new_cluster_ms;   /* with nobody to join, it waits so long for members of an older cluster before it is sure */
+    int64_t new_cluster_ms;   /* how long a starting node looks for peers: see gossip_awaits_cluster, and joining.c */
     uint64_t message_bytes_max; /* memory for messages that arrive in parts, all together */
     uint64_t piece_bytes; /* longer answers to pulls are sent in pieces of about this size */
     int64_t slice_pause_us; /* between the slices of a pull on a large shard */
@@ -163,7 +160,6 @@ struct gossip_config {
         void (*resetting)(void *self);                    /* this node was declared gone, and is about to drop its data */
         void (*reset)(void *self);                        /* it has dropped its data */
         void (*members)(void *self, struct bytes table);  /* the table of members has changed; save it for the next start */
-        void (*level)(void *self, unsigned level);        /* the format level is about to rise; nothing of that level is applied yet */
         void *self;
     } applied;
     void (*acked)(void *arg); /* a peer has acknowledged writes, or a census has ended; the lock of gossip is held */
@@ -179,7 +175,7 @@ struct gossip_config {
 #define GOSSIP_CONFIG_DEFAULT                                                             \
     .cluster_name = "", .address = "", .join = "", .region = "", .group = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .join_follows_progress = true, .message_bytes_max = UINT64_C(5) << 28, \
-    .piece_bytes = 4 << 20, .slice_pause_us = 200, .level = LEVEL_HIGHEST, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
+    .piece_bytes = 4 << 20, .slice_pause_us = 200, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 
 struct gossip;
 struct gossip *gossip_new(const struct gossip_config *config);
@@ -234,7 +230,6 @@ uint64_t gossip_mesh_tag(const char *cluster_name, uint32_t shards);
 bool gossip_is_for_mesh(const struct gossip *g, struct bytes frame); /* any thread, with any locks held */
 /* Lets the two learn from each other. Call it after steps of either, with no lock held; it is cheap without news. True: both need a TICK now. */
 bool gossip_couple(struct gossip *group, struct gossip *mesh, int64_t mono_us);
-bool gossip_has_other_groups(struct gossip *mesh); /* a node of another group is a member, also if it is down */
 struct join_state {
     bool given;    /* `join` has an address that is not known to be this node's, or a name without addresses */
     bool answered; /* another node has answered there: in the mesh, or one without a group in the gossip of the group */
@@ -343,21 +338,16 @@ bool gossip_has_left(struct gossip *g);
 bool gossip_has_joined(struct gossip *g);
 /* How many shards lack something until then; 0 if the others have not said yet what they have. */
 uint32_t gossip_joining_left(struct gossip *g);
-/* The format level (levels.c). Any thread, with any locks held. */
-unsigned gossip_level(const struct gossip *g);
-/* True during the first seconds of an empty node, which takes the highest level then if the cluster is new. Any thread. */
-bool gossip_level_may_rise(const struct gossip *g);
-/* The disk or the object store has data of this level. */
-void gossip_level_found(struct gossip *g, unsigned level);
-/* For ANNEAL UPGRADE: raises the cluster to the highest level. ERR_BUSY: some members may not know it, and *why names them. */
-enum status gossip_upgrade(struct gossip *g, struct buf *why) MUST_CHECK;
-/* True while this node cannot speak with nodes that were there before it (foreign.c). *why, if not NULL, names one and both versions. */
+/* True for the first new_cluster_ms of an empty node that has joined no other node, since an existing cluster may yet dial it. Meanwhile it
+ * must found nothing that a cluster has only once, such as a slot map. Any thread, with any locks held. */
+bool gossip_awaits_cluster(const struct gossip *g);
+/* True while this node cannot speak with nodes that were there before it (foreign.c). *why, if not NULL, names one, and what to do. */
 bool gossip_is_stranded(struct gossip *g, struct buf *why);
 /* Why this node serves no clients: a word for /readyz, and what follows "this node". */
 #define UNFITS(X)                                                                                                                      \
     X(NOT, "no", "fits its cluster")                                                                                                   \
     X(UNANSWERED, "behind", "has just started, and waits for an answer of the nodes that it has reached")                              \
-    X(VERSION, "version", "cannot speak with nodes that were there before it; its log names the versions")                             \
+    X(VERSION, "version", "cannot speak with nodes that were there before it; its log says what to do")                             \
     X(NAME, "cluster-name", "has another cluster-name than nodes that were there before it; its log has both")                         \
     X(SHARDS, "shards", "has another number of shards than nodes that were there before it; its log has both")                         \
     X(KEY, "cluster-key-file", "is turned away by the nodes that it has reached; give it their cluster-key-file")                      \
@@ -462,7 +452,7 @@ struct member_info {
     bool not_durable; /* see is_durable in gossip_config */
     bool too_small; /* see gossip_too_small */
     unsigned level_highest; /* the highest format level that it knows; 0: it has not told this node */
-    char version[16];       /* its release; "": one before 0.5.0, or it has not told this node, as with `keys` */
+    char version[16];       /* its release; "": it has not told this node, as with `keys` */
     struct fingerprints keys;
     char differs[192];      /* the options that it has with other values than this node, separated by commas */
 };

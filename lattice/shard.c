@@ -22,7 +22,6 @@ struct shard *shard_new(uint32_t index, const struct shard_config *config) {
     shard->allocation = allocation;
     shard->hooks = &cache_hooks;
     shard->index = index;
-    shard->level = LEVEL_FIRST;
     shard->config = *config;
     shard->type_ages = mem_zero(1, sizeof *shard->type_ages);
     storage_init(shard);

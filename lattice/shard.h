@@ -76,8 +76,8 @@ void shard_patch(struct shard *shard, struct key_ref ref, size_t at, struct byte
 void shard_change(struct shard *shard, struct key_ref ref, enum string_change change, size_t at, struct bytes part, int64_t now_ms);
 /* shard_set_until for such a change. */
 void shard_patch_until(struct shard *shard, struct key_ref ref, size_t at, struct bytes part, int64_t at_ms, int64_t now_ms);
-/* True if a patch of the key's string, which has this length, costs as much as its bytes. Else each one may copy the string. */
-bool shard_patches_in_place(const struct shard *shard, const struct key *key, size_t len);
+/* True if a patch of a string of this length costs as much as its bytes. Else each one may copy the string. */
+bool shard_patches_in_place(size_t len);
 /* Adds `by` to the string, which must be a number or absent. The caller has checked that the sum is in range. */
 void shard_increase(struct shard *shard, struct key_ref ref, __int128 by, int64_t now_ms);
 /* Writes a field of a hash, a member of a set, and so on. Members of sets have an empty value. */
@@ -95,7 +95,7 @@ static inline void shard_set_field(struct shard *shard, struct key_ref ref, stru
 static inline void shard_increase_field(struct shard *shard, struct key_ref ref, struct bytes field, __int128 by, int64_t now_ms) {
     shard_add_to_field(shard, ref, KEY_HASH, field, by, now_ms);
 }
-/* Expiries of fields need LEVEL_LIFETIMES. `at_ms` is after now_ms and at most FIELD_EXPIRY_MAX, or EXPIRY_NEVER. shard_set_field clears the
+/* Expiries of fields. `at_ms` is after now_ms and at most FIELD_EXPIRY_MAX, or EXPIRY_NEVER. shard_set_field clears the
  * expiry of its field, and shard_increase_field keeps it. */
 #define FIELD_KEEPS_EXPIRY INT64_MIN /* for shard_set_field_until */
 void shard_set_field_until(struct shard *shard, struct key_ref ref, struct bytes name, struct bytes value, int64_t at_ms, int64_t now_ms);

@@ -205,7 +205,7 @@
     X(conflicts, COUNTER, COUNT, "concurrent writes with different values that were merged here; the last writer wins") \
     X(refused, GAUGE, YES, "whether the cluster is full and has refused this node, which then serves no clients") \
     X(format_level, GAUGE, COUNT, "the format level of what this node writes and sends")                     \
-    X(format_level_highest, GAUGE, COUNT, "the highest level that this release knows; ANNEAL UPGRADE raises the cluster to it") \
+    X(format_level_highest, GAUGE, COUNT, "the highest level that this release knows, which is always format_level") \
     X(stranded, GAUGE, YES, "whether this node is incompatible with the existing members, and so serves no clients") \
     X(unfit, TEXT, NONE, "why this node does not fit its cluster, and serves no clients: version, cluster-name, shards, cluster-key-file, node-id, group, gossip-advertise, refused; or no") \
     X(peers_differing, GAUGE, COUNT, "peers with other values of options that should be equal; ANNEAL NODES names them") \
@@ -538,8 +538,8 @@ static void take_replication(struct host *h, struct snapshot *s) {
     for (size_t i = 1; i < s->member_count; i++) s->peers_up += s->members[i].status == MEMBER_UP && s->members[i].connected;
     s->conflicts = conflicts_count(h->node->conflicts);
     s->refused = s->members[0].status == MEMBER_REFUSED;
-    s->format_level = gossip_level(gossip);
-    s->format_level_highest = LEVEL_HIGHEST;
+    s->format_level = FORMAT_LEVEL;
+    s->format_level_highest = FORMAT_LEVEL;
     s->stranded = gossip_is_stranded(gossip, NULL);
     enum unfit unfit = gossip_unfit(gossip);
     set_text(s->unfit, "%s", unfit_text(unfit == UNFIT_UNANSWERED ? UNFIT_NOT : unfit)->word);

@@ -307,23 +307,20 @@ static void set_maxmemory(struct gossip *g, struct member *m, uint64_t bytes) {
     if (bytes != NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_limit, true);
 }
 
-static uint64_t read_if_there(struct wire_reader *r) { return !r->bad && r->at != r->end ? wire_read_u64(r) : 0; }
-
 void maxmemory_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    uint64_t bytes = wire_read_u64(r), asks = wire_read_u64(r), too_small = read_if_there(r), pass = read_if_there(r);
+    uint64_t bytes = wire_read_u64(r), asks = wire_read_u64(r), too_small = wire_read_u64(r), pass = wire_read_u64(r);
     if (r->bad) return;
     set_maxmemory(g, from, bytes);
     if (!from->replication->room.is_current && own_maxmemory(g) != NO_LIMIT) look_again(g), from->replication->room.is_current = true;
     from->replication->room.too_small_until_us = too_small ? g->now.mono_us + 3 * ELSEWHERE_MS * MS : 0;
     if (pass > from->replication->room.pass) look_again(g), from->replication->room.pass = pass;
     from->replication->room.is_volatile = false;
-    bool tells_drops = false, has_drops = bytes != NO_LIMIT; /* an earlier release with a limit or an SSD may have dropped values */
+    bool has_drops = false;
     while (!r->bad && r->at != r->end) {
         uint64_t node = wire_read_u64(r);
         struct member *m = member_of_node(g, node);
         bytes = wire_read_u64(r);
-        if (!tells_drops) has_drops = node == NODE_OF_DROPS ? bytes != 0 : has_drops || bytes != NO_LIMIT;
-        tells_drops |= node == NODE_OF_DROPS;
+        if (node == NODE_OF_DROPS) has_drops = bytes != 0;
         if (!r->bad && node == from->id.node) from->replication->room.is_volatile = true;
         if (!r->bad && !node) from->replication->room.spill_memory = bytes;
         if (!r->bad && !node && maxmemory_of(from) == NO_LIMIT) atomic_store(&g->replication->elsewhere.has_met_spiller, true);

@@ -1,4 +1,4 @@
-/* Finds out which values a member has had, by QUERY and HAD (gossip/MESSAGES.md). From format level 3 on.
+/* Finds out which values a member has had, by QUERY and HAD (gossip/MESSAGES.md).
  *
  * A digest says which writes a member has applied. If it also says LACKS_VALUES, some of them came as ghosts, and WAIT, eviction and a node
  * that stops must ask. An answer stays true, so answers are joined, and their order does not matter. Queries leave out what is known.
@@ -55,9 +55,7 @@ static struct holdings *holdings_of(const struct gossip *g, struct member *m) {
 bool ghosts_travel(const struct gossip *g) { return atomic_load_explicit(&g->replication->ghosts_travel, memory_order_relaxed); }
 
 /* Within one region, a node that evicts gets a ghost only for a value that it might have dropped at once. */
-static bool tells_values(const struct gossip *g, uint64_t room) {
-    return gossip_level(g) >= LEVEL_SAFE_EVICTION && (ghosts_travel(g) || room == UINT64_MAX);
-}
+static bool tells_values(const struct gossip *g, uint64_t maxmemory) { return ghosts_travel(g) || maxmemory == UINT64_MAX; }
 
 bool holdings_are_partial(const struct gossip *g, const struct member *m) {
     return m->replication->digests.lacks_values && tells_values(g, maxmemory_of(m));
@@ -316,7 +314,7 @@ static int64_t survey(struct gossip *g, struct member *m, struct survey *v) {
 
 int64_t holdings_tick(struct gossip *g) {
     int64_t next_us = INT64_MAX;
-    for (uint32_t i = 0; i < g->member_count && gossip_level(g) >= LEVEL_SAFE_EVICTION; i++) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         struct holdings *h = m->replication->holdings;
         if (!m->near && *m->address && !ghosts_travel(g)) atomic_store(&g->replication->ghosts_travel, true);
@@ -348,9 +346,7 @@ void had_add(struct gossip *g, struct had *had, const struct member *to, uint32_
 
 /* A client usually waits for its last few writes. So this answer spares it a QUERY, which could overtake these writes. */
 bool had_add_latest(struct gossip *g, struct had *had, const struct member *to, uint32_t shard) {
-    if (!shard_lacks_values(g->config.shards[shard]) || (to->near && !tells_values(g, own_maxmemory(g))) ||
-        gossip_level(g) < LEVEL_SAFE_EVICTION)
-        return false;
+    if (!shard_lacks_values(g->config.shards[shard]) || (to->near && !tells_values(g, own_maxmemory(g)))) return false;
     uint64_t applied = vclock_get(shard_applied(g->config.shards[shard]), to->replica);
     struct dot_range latest = dots_after(to->replica, applied > LATEST_WRITES ? applied - LATEST_WRITES : 0, applied);
     had_add(g, had, to, shard, &(struct dot_set){.at = &latest, .count = applied > 0}, NULL);

@@ -15,8 +15,7 @@ static bool has_smaller_member(const struct gossip *g) {
 }
 
 bool logged_is_reported(const struct gossip *g) {
-    return g->config.applied.flush && gossip_level(g) >= LEVEL_SAFE_EVICTION && has_smaller_member(g) &&
-           g->config.retire.logs(g->config.applied.self);
+    return g->config.applied.flush && has_smaller_member(g) && g->config.retire.logs(g->config.applied.self);
 }
 
 /* The flush comes last, since another thread may add an image to the write-ahead log meanwhile. */

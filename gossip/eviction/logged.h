@@ -1,4 +1,4 @@
-/* Keeps a small node from dropping values that a larger one would lose in a crash. From format level 3 on.
+/* Keeps a small node from dropping values that a larger one would lose in a crash.
  *
  *   a part of DIGEST := changes (shard + 1)* 0        the sender's write-ahead log lacks something of these shards
  *

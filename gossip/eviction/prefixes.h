@@ -1,5 +1,5 @@
 /* When the ghost of an APPEND replaces a long string, the old bytes are kept here as a **prefix** of the new value. A fetch names that
- * prefix, and only the rest crosses the link. From format level 3 on.
+ * prefix, and only the rest crosses the link.
  *
  *   prefix := 0 | length head hash           head: its first bytes, by which the sender finds it
  *   SUFFIX := key-hash hash front rest       HELD is front, the prefix and rest */

@@ -1,4 +1,4 @@
-/* Tells peers which keys clients use here, where some node deletes keys (lattice/eviction/uses.h). From format level 2 on.
+/* Tells peers which keys clients use here, where some node deletes keys (lattice/eviction/uses.h).
  *
  * A peer that is new, or was away, has missed these reports. It gets the counts of a whole shard behind the answer to its pull.
  * One that starts from its disk has the keys and needs no such answer, so each new process also gets the counts of all shards. */
@@ -27,9 +27,7 @@ static bool tell_uses(struct gossip *g) {
     return true;
 }
 
-static bool tells(const struct gossip *g) {
-    return own_maxmemory(g) != UINT64_MAX && !(gossip_company_traits(g) & COMPANY_BACKED) && gossip_level(g) > LEVEL_FIRST;
-}
+static bool tells(const struct gossip *g) { return own_maxmemory(g) != UINT64_MAX && !(gossip_company_traits(g) & COMPANY_BACKED); }
 
 /* False if the shard is busy. */
 static bool send_counts(struct gossip *g, struct member *m, uint32_t shard, size_t *sent) {

@@ -218,7 +218,7 @@ void want_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wanted_key head = {.number = wire_read_u64(r), .asked_us = g->now.mono_us};
     uint64_t reason = wire_read_u64(r);
     r->bad = r->bad || reason >= WANT_REASONS;
-    if (!from->up || !member_has_flow(g, from)) return;
+    if (!from->up || !member_has_flow(from)) return;
     for (struct want_queue *q = &queues[reason != WANT_TO_FILL]; message_next_shard(g, r, &head.shard);) {
         struct wanted_key *want = read_want(r, &head), *earlier = take_out(&queues[0], want->key_hash);
         if (!earlier) earlier = take_out(&queues[1], want->key_hash);

@@ -91,7 +91,7 @@ bool far_is_better(const struct gossip *g, const struct member *a, const struct 
     int by = rank_of(g, a, shard, lacked, fills) - rank_of(g, b, shard, lacked, fills);
     if (!by && fills && lacked->dots.len) by = is_beside_writer(g, a, *dots_of(lacked)) - is_beside_writer(g, b, *dots_of(lacked));
     if (by) return by > 0;
-    return member_has_flow(g, a) && strcmp(a->region, b->region) == 0 ? a->id.node < b->id.node : a->ack_us < b->ack_us;
+    return member_has_flow(a) && strcmp(a->region, b->region) == 0 ? a->id.node < b->id.node : a->ack_us < b->ack_us;
 }
 
 struct far_wait far_wait_begin(const struct gossip *g, const struct member *m, const struct lacked *lacked, bool for_client) {

@@ -1,4 +1,4 @@
-/* Fetches values from another region (fetch.c), from format level 3 on.
+/* Fetches values from another region (fetch.c).
  *
  *   WANT := number reason (shard + 1, key hash, prefix, is-part, count dot*)* 0       HELD answers
  *

@@ -1,9 +1,7 @@
 /* Gets back values that this node has evicted (lattice/storage/ghosts.h).
  *
- *   FETCH   := (shard + 1, key hash)* 0            the sender has evicted these keys, and wants them
- *   FETCHED := (shard + 1, key hash, key)* 0       what the asked node has of each; it may be nothing
- *   SEEK    := number FETCH                        these two take their place from format level 2 on
- *   HELD    := number FETCHED                      with what the asked node lacks of each key (shard_write_held)
+ *   SEEK := number (shard + 1, key hash)* 0          the sender has evicted these keys, and wants them
+ *   HELD := number (shard + 1, key hash, held)* 0    what the asked node has and lacks of each (shard_write_held); it may have nothing
  *
  * The nearest member is asked first. If it lacks the value as well, or does not answer soon, one more is asked, then two, then four. The
  * receiver takes a value only in place of the ghost of the same write.
@@ -38,7 +36,7 @@
 enum fetch_state { FETCH_WANTED, FETCH_ASKED, FETCH_VAIN, FETCH_LOST };
 
 /* REMOVED: the member has replaced a part of the key, and that write is on its way. UNTOLD: it has answered by FETCHED. */
-enum reply { REPLY_NONE, REPLY_LACKS, REPLY_REMOVED, REPLY_UNTOLD };
+enum reply { REPLY_NONE, REPLY_LACKS, REPLY_REMOVED, REPLY_NOT_ASKED };
 
 struct asked {
     uint64_t node;
@@ -235,7 +233,7 @@ struct lost_key {
 static void ask_end(struct asking *a) {
     if (!a->member) return;
     wire_u64(&a->w, 0);
-    if (member_has_flow(a->g, a->member) && a->reason == WANT_TO_FILL) flow_send(a->g, a->member, TRAFFIC_REQUESTS, &a->w);
+    if (member_has_flow(a->member) && a->reason == WANT_TO_FILL) flow_send(a->g, a->member, TRAFFIC_REQUESTS, &a->w);
     else transfer_send(a->g, a->member, &a->w);
     a->member = NULL;
 }
@@ -243,13 +241,13 @@ static void ask_end(struct asking *a) {
 /* Mail has one key. */
 static void write_question(struct asking *a, struct member *m, const struct fetch *fetch, enum want_reason reason) {
     struct gossip *g = a->g;
-    bool is_far = member_has_flow(g, m);
+    bool is_far = member_has_flow(m);
     if (a->member != m || fetch->by_mail || (is_far && (a->reason != reason || a->w.body.len >= WANT_BYTES))) {
         ask_end(a);
         a->member = m;
         a->reason = reason;
-        message_begin(g, &a->w, is_far ? MESSAGE_WANT : gossip_level(g) > LEVEL_FIRST ? MESSAGE_SEEK : MESSAGE_FETCH);
-        if (gossip_level(g) > LEVEL_FIRST) wire_u64(&a->w, ++g->services->fetches.number);
+        message_begin(g, &a->w, is_far ? MESSAGE_WANT : MESSAGE_SEEK);
+        wire_u64(&a->w, ++g->services->fetches.number);
         if (is_far) wire_u64(&a->w, reason);
     }
     wire_u64(&a->w, fetch->shard + 1);
@@ -263,11 +261,11 @@ static void ask(struct asking *a, struct member *m, struct fetch *fetch) {
     struct gossip *g = a->g;
     struct asked *asked = asked_of(fetch, m->id.node);
     write_question(a, m, fetch, fetch->wanted_us ? WANT_FOR_CLIENT : WANT_TO_FILL);
-    if (member_has_flow(g, m)) fetch->far = far_wait_begin(g, m, &fetch->lacked, fetch->wanted_us);
+    if (member_has_flow(m)) fetch->far = far_wait_begin(g, m, &fetch->lacked, fetch->wanted_us);
     if (!asked) {
         fetch->asked = mem_realloc(fetch->asked, ++fetch->count * sizeof *asked);
         asked = &fetch->asked[fetch->count - 1];
-        *asked = (struct asked){.node = m->id.node, .reply = REPLY_UNTOLD};
+        *asked = (struct asked){.node = m->id.node, .reply = REPLY_NOT_ASKED};
     }
     if (asked->reply != REPLY_NONE) asked->number = g->services->fetches.number;
     asked->reply = REPLY_NONE;
@@ -290,7 +288,7 @@ static uint64_t spared_bytes(const struct gossip *g) {
 /* If a value was never here, its ghost is no sign of eviction. It may just not have crossed from another region yet. */
 static bool is_spared(const struct asking *a, const struct fetch *fetch, const struct member *m) {
     if (!member_may_hold(m)) return true;
-    if (!m->near && gossip_level(a->g) >= LEVEL_FAR_GHOSTS && !fetch->lacked.was_here) return false;
+    if (!m->near && !fetch->lacked.was_here) return false;
     return (!m->up || member_is_away(a->g, m)) && maxmemory_of(m) <= a->spared_bytes;
 }
 
@@ -317,11 +315,11 @@ static void count_unlisted(const struct asking *a, const struct fetch *fetch, st
     struct gossip *g = a->g;
     if (!duplicate_needs_resets(g) && !(fetch->count && has_unknown_writer(g, fetch->shard))) return;
     r->may_return = true;
-    r->all_lack = a->spared_bytes && (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_GHOSTS || fetch->lacked.was_here);
+    r->all_lack = a->spared_bytes && (!g->relay.region_count || fetch->lacked.was_here);
 }
 
 static struct replies count_replies(const struct asking *a, const struct fetch *fetch) {
-    struct replies r = {.all_lack = joining_has_writes(a->g) && gossip_level(a->g) > LEVEL_FIRST};
+    struct replies r = {.all_lack = joining_has_writes(a->g)};
     for (uint32_t i = 0; i < a->g->known_count; i++) {
         const struct member *m = a->g->known[i];
         const struct asked *asked = asked_of(fetch, m->id.node);
@@ -339,7 +337,7 @@ static struct replies count_replies(const struct asking *a, const struct fetch *
 
 static bool is_silent_and_far(struct gossip *g, const struct asked *asked) {
     const struct member *m = member_of_node(g, asked->node);
-    return asked->reply == REPLY_NONE && m && may_ask(g, m) && member_has_flow(g, m);
+    return asked->reply == REPLY_NONE && m && may_ask(g, m) && member_has_flow(m);
 }
 
 /* Members of other regions take turns, or each would send the value when a partition ends. Returns 0 if none of them is heard. */
@@ -360,7 +358,7 @@ static bool ask_again(struct asking *a, struct fetch *fetch, bool rechecks) {
     for (uint32_t i = 0; i < a->g->member_count; i++) {
         struct member *m = a->g->members[i];
         const struct asked *asked = may_ask(a->g, m) ? asked_of(fetch, m->id.node) : NULL;
-        bool keeps = !a->spared_bytes || (member_has_flow(a->g, m) && !fetch->lacked.was_here) || maxmemory_of(m) > own_maxmemory(a->g);
+        bool keeps = !a->spared_bytes || (member_has_flow(m) && !fetch->lacked.was_here) || maxmemory_of(m) > own_maxmemory(a->g);
         if (!asked || !(rechecks ? keeps : asked->reply == REPLY_NONE || asked->reply == REPLY_REMOVED)) continue;
         if (!rechecks && is_silent_and_far(a->g, asked)) {
             if (!far_node) far_node = m->id.node;
@@ -391,7 +389,7 @@ static bool awaits_near(struct gossip *g, const struct fetch *fetch) {
 static bool ask_more(struct asking *a, struct fetch *fetch, bool is_late) {
     uint32_t wave = fetch->count ? fetch->count : 1, sent = 0;
     for (struct member *m; sent < wave && !fetch->far.node && (m = next_member(a->g, fetch)); sent++) {
-        if (member_has_flow(a->g, m) && (sent || (!is_late && awaits_near(a->g, fetch)))) break;
+        if (member_has_flow(m) && (sent || (!is_late && awaits_near(a->g, fetch)))) break;
         ask(a, m, fetch);
     }
     return sent;
@@ -434,7 +432,7 @@ static bool pause_for_third_region(struct gossip *g, struct fetch *fetch) {
     if (fetch->wanted_us || !fetch->count || fetch->pauses == PAUSES_MOST) return false;
     const struct asked *last = &fetch->asked[fetch->count - 1];
     const struct member *third = member_of_node(g, last->node);
-    if (last->reply == REPLY_NONE || !third || !member_has_flow(g, third) || far_is_avoided(g, third)) return false;
+    if (last->reply == REPLY_NONE || !third || !member_has_flow(third) || far_is_avoided(g, third)) return false;
     const struct member *next = next_member(g, fetch);
     if (!next || !far_is_avoided(g, next)) return false;
     far_detour_failed(g);
@@ -549,7 +547,7 @@ static int64_t look(struct gossip *g, bool all) {
     struct lost_key lost;
     pthread_mutex_lock(&f->open.lock);
     if (f->open.table.count) a.spared_bytes = spared_bytes(g);
-    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_GHOSTS) find_lacked(&a);
+    if (g->relay.region_count) find_lacked(&a);
     look_at_all(&a, all);
     bool more = f->open.table.count > 0;
     pthread_mutex_unlock(&f->open.lock);
@@ -589,11 +587,11 @@ struct answer {
 };
 
 /* The shard is locked. False: the message is malformed. */
-static bool read_key(struct shard *shard, struct wire_reader *r, uint64_t kind, struct answer *a) {
-    enum status status = kind == MESSAGE_HELD ? shard_read_held(shard, r, a->key_hash, &a->sum) : shard_read_key(shard, r);
+static bool read_key(struct shard *shard, struct wire_reader *r, struct answer *a) {
+    enum status status = shard_read_held(shard, r, a->key_hash, &a->sum);
     a->complete = !shard_lacks_key(shard, a->key_hash);
     a->sum_left = a->complete ? 0 : shard_evicted_sum(shard, a->key_hash);
-    a->reply = kind != MESSAGE_HELD ? REPLY_UNTOLD : a->sum ? REPLY_LACKS : REPLY_REMOVED;
+    a->reply = a->sum ? REPLY_LACKS : REPLY_REMOVED;
     return status == STATUS_OK;
 }
 
@@ -609,7 +607,7 @@ static bool end_far_wait(struct fetch *fetch, const struct answer *a) {
 /* If some of the key is still missing, the next members are asked. Answers about other ghosts than the present ones do not count. */
 static void note_answer(struct fetches *f, struct fetch *fetch, const struct answer *a, int64_t now_us) {
     struct asked *asked = asked_of(fetch, a->node);
-    if (!asked || is_over(fetch) || (a->reply != REPLY_UNTOLD && (a->number < asked->number || a->number > f->number))) return;
+    if (!asked || is_over(fetch) || a->number < asked->number || a->number > f->number) return;
     if (fetch->far.node == a->node && end_far_wait(fetch, a)) {
         fetch->patience_us = OUTDATED_MS * MS;
         set_state(f, fetch, FETCH_ASKED, now_us);
@@ -659,15 +657,15 @@ static bool takes_passed_on(struct gossip *g, struct wire_reader ahead) {
 void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct fetches *f = &g->services->fetches;
     uint32_t count = 0, complete = 0, outdated = 0;
-    uint64_t number = message_with(r)->kind == MESSAGE_HELD ? wire_read_u64(r) : 0;
+    uint64_t number = wire_read_u64(r);
     const uint8_t *keys = r->at;
-    if (message_with(r)->kind == MESSAGE_HELD && !number && !takes_passed_on(g, *r)) return;
+    if (!number && !takes_passed_on(g, *r)) return;
     for (uint32_t s; message_next_shard(g, r, &s); count++) {
         struct answer a = {.key_hash = wire_read_u64(r), .node = from->id.node, .number = number, .learned = ghosts_learned(g)};
         if (r->bad || (!count && post_mail(f, message_with(r), a.key_hash))) break;
         if (!shard_view_try_lock(g, s)) break; /* a slow script has it; this key and the rest are asked for again */
         const uint8_t *begun = r->at;
-        if (!read_key(g->config.shards[s], r, message_with(r)->kind, &a)) r->bad = true;
+        if (!read_key(g->config.shards[s], r, &a)) r->bad = true;
         shard_unlock(g->config.shards[s]);
         if (r->bad) break;
         if (!a.complete) shard_view_look(g, s); /* for has_unknown_writer */
@@ -689,7 +687,7 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     if (!r->bad) fetched_log(g, message_with(r)->bytes, !count);
     g->stats.fetches_answered += complete;
     if (outdated) outdated_tick(g);
-    if (complete + outdated && !r->bad && member_has_flow(g, from)) far_pass_on(g, r, keys);
+    if (complete + outdated && !r->bad && member_has_flow(from)) far_pass_on(g, r, keys);
     if (count) fill_answered(g, message_with(r)->bytes.len / count);
     if (complete + outdated && g->config.fetched) g->config.fetched(g->config.arg);
     fetches_send(g);
@@ -700,10 +698,10 @@ void fetched_read(struct gossip *g, struct wire_reader *r, struct member *from) 
 static bool read_mail(struct gossip *g, struct shard *shard, struct bytes mail, struct answer *a) {
     struct wire_reader r;
     if (wire_open(&r, mail, g->config.replicas) != STATUS_OK) return false;
-    uint64_t kind = wire_read_u64(&r);
-    if (kind == MESSAGE_HELD) a->number = wire_read_u64(&r);
+    (void)wire_read_u64(&r); /* the kind */
+    a->number = wire_read_u64(&r);
     for (int i = 0; i < 2; i++) (void)wire_read_u64(&r); /* shard, key hash */
-    bool good = read_key(shard, &r, kind, a);
+    bool good = read_key(shard, &r, a);
     wire_close(&r);
     return good;
 }

@@ -1,4 +1,4 @@
-/* Answers FETCH and SEEK (fetch.c). If some of the values are on the SSD (lattice/ssd/spill.h), the answer is **owed** until they are
+/* Answers SEEK (fetch.c). If some of the values are on the SSD (lattice/ssd/spill.h), the answer is **owed** until they are
  * read back. The keys are pinned meanwhile. The rest of an answer is also owed while the asker's outbox is too full for it. */
 #include "gossip/fetch/far_values.h"
 #include "lattice/replication/lean.h"
@@ -17,7 +17,6 @@ struct asked_key {
 struct owed_answer {
     struct fifo_link link;
     struct replica_id to;
-    bool tells_held; /* the request was SEEK */
     uint64_t number;
     int64_t since_us;
     struct buf keys;
@@ -63,15 +62,12 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
         struct shard *shard = g->config.shards[key.shard];
         if (!shard_view_try_lock(g, key.shard)) continue; /* a slow script holds the shard; the sender asks again */
         if (fetch_can_tell(g, key.shard, key.hash)) {
-            if (!is_open) message_begin(g, &w, a->tells_held ? MESSAGE_HELD : MESSAGE_FETCHED);
-            if (!is_open && a->tells_held) wire_u64(&w, a->number);
+            if (!is_open) message_begin(g, &w, MESSAGE_HELD);
+            if (!is_open) wire_u64(&w, a->number);
             is_open = true;
             wire_u64(&w, key.shard + 1);
             wire_u64(&w, key.hash);
-            if (!a->tells_held)
-                shard_write_key(shard, &w, key.hash);
-            else
-                fetch_write_held(g, to, shard, &w, key.hash, NULL, 0);
+            fetch_write_held(g, to, shard, &w, key.hash, NULL, 0);
         }
         shard_unlock(shard);
         if (!is_open || w.body.len < ANSWER_BYTES) continue;
@@ -107,9 +103,8 @@ static bool want_all(struct gossip *g, const struct owed_answer *a) {
 }
 
 void fetch_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    struct owed_answer a = {.to = from->id, .tells_held = message_with(r)->kind == MESSAGE_SEEK, .since_us = g->now.mono_us};
+    struct owed_answer a = {.to = from->id, .number = wire_read_u64(r), .since_us = g->now.mono_us};
     bool may_owe = g->services->owed_keys < OWED_KEYS_MAX;
-    if (a.tells_held) a.number = wire_read_u64(r);
     for (struct asked_key key; message_next_shard(g, r, &key.shard);) {
         key.hash = wire_read_u64(r);
         if (!r->bad) buf_put(&a.keys, &key, sizeof key);

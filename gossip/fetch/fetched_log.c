@@ -7,23 +7,12 @@ static void log_values(struct gossip *g, struct bytes message) {
     struct buf record = {0};
     if (wire_open(&r, message, g->config.replicas) != STATUS_OK) return;
     buf_put(&record, message.data, (size_t)(r.at - message.data));
-    bool is_held = wire_read_u64(&r) == MESSAGE_HELD;
-    (void)wire_read_u64(&r); /* skips the request's number */
+    for (int i = 0; i < 2; i++) (void)wire_read_u64(&r); /* the kind, and the request's number */
     buf_put(&record, (uint8_t[]){0, 0}, 2);
     buf_put(&record, r.at, (size_t)(r.end - r.at));
-    if (is_held) g->config.applied.deltas(g->config.applied.self, buf_bytes(&record));
+    g->config.applied.deltas(g->config.applied.self, buf_bytes(&record));
     wire_close(&r);
     buf_fini(&record);
-}
-
-/* Older releases cannot read a record of values. */
-static void log_images(struct gossip *g) {
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        if (!shard_fetched(g->config.shards[s]) || !shard_view_try_lock(g, s)) continue;
-        shard_forget_fetched(g->config.shards[s]);
-        g->config.applied.changed(g->config.applied.self, s);
-        shard_unlock(g->config.shards[s]);
-    }
 }
 
 static bool take_fetched(const struct gossip *g, unsigned which) {
@@ -39,10 +28,6 @@ static bool take_fetched(const struct gossip *g, unsigned which) {
 /* A node with a limit does not log a value that it has evicted, or each read of a cold key would be a write. */
 void fetched_log(struct gossip *g, struct bytes message, bool is_mail) {
     bool keeps_all = own_maxmemory(g) == UINT64_MAX;
-    if (gossip_level(g) < LEVEL_SAFE_EVICTION) {
-        if (keeps_all && g->config.applied.changed) log_images(g);
-        return;
-    }
     if (!g->config.applied.deltas || (g->config.has_disk && !g->config.has_disk(g->config.applied.self))) return;
     if (take_fetched(g, keeps_all ? FETCHED_NEW | FETCHED_AGAIN : FETCHED_NEW) || is_mail) log_values(g, message);
 }

@@ -107,7 +107,7 @@ static bool neighbour_fills(const struct gossip *g) {
 /* If no value comes for long, the neighbour may not reach the member that has them. */
 static bool may_stay_near(const struct gossip *g) {
     const struct fill *f = &g->services->fill;
-    if (gossip_level(g) < LEVEL_FAR_GHOSTS || !g->relay.region_count || f->hands_over) return false;
+    if (!g->relay.region_count || f->hands_over) return false;
     return g->own.far_state.declines_values ||
            (g->now.mono_us - f->changed_us < STALLED_BEATS * g->config.heartbeat_ms * MS && neighbour_fills(g));
 }

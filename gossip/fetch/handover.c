@@ -4,7 +4,7 @@
  *   LACKED  := number fills (shard + 1, hash*, 0)* 0   these; `fills` is 1 if the sender will fetch some
  *
  * In a round, the members are asked one after the other, the one with most room first, until no key is left that all of them lack. Usually
- * the first one lacks nothing. From format level 2 on. Keys are named only where ghosts travel between regions, since a member may
+ * the first one lacks nothing. Keys are named only where ghosts travel between regions, since a member may
  * never get through all its ghosts there. */
 #include <stdlib.h>
 
@@ -78,7 +78,7 @@ static bool was_asked(const struct handover *h, const struct member *m) {
 static struct member *next_member(struct gossip *g) {
     struct handover *h = &g->services->handover;
     struct member *best = NULL;
-    for (uint32_t i = 0; i < g->member_count && gossip_level(g) > LEVEL_FIRST; i++) {
+    for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
         if (!member_answers(g, m) || was_asked(h, m)) continue;
         if (!m->replication->report.joined)

@@ -14,7 +14,7 @@ struct shard;
 bool gossip_reaches_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
 /* True if no reachable member has them, and a member of another region is unreachable. */
 bool gossip_is_partitioned_from_holders(const struct gossip *g, const struct shard *shard, uint64_t key_hash);
-bool gossip_gets_ghosts(const struct gossip *g);     /* the cluster has several regions, and format level 3 */
+bool gossip_gets_ghosts(const struct gossip *g);     /* the cluster has several regions */
 bool gossip_gets_all_values(const struct gossip *g); /* this node has room, and fetches the values of all ghosts */
 /* fetch.c: true while a member of another region is sending its first answer for the key. */
 bool gossip_value_is_crossing(struct gossip *g, uint64_t key_hash);

@@ -1,7 +1,7 @@
 /*   NAME  := number (shard + 1, index, key hash)* 0 [pattern]
  *   NAMED := number (index + 1, type, name)* 0           the keys that the member has. The type is KEY_NONE if it cannot name one
  *
- * A key that does not match the pattern gets KEY_NAME_MISMATCH and no name. Members of 0.4.0 ignore the pattern.
+ * A key that does not match the pattern gets KEY_NAME_MISMATCH and no name.
  * Other regions are asked only for the keys that this region has not named. */
 #include "gossip/fetch/key_names.h"
 

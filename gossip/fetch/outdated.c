@@ -25,7 +25,7 @@ uint64_t outdated_bytes(const struct gossip *g) {
 void outdated_keep(struct gossip *g, uint32_t shard, uint64_t key_hash, const struct wire_reader *r, const uint8_t *begun) {
     struct wire_writer w;
     if (outdated_bytes(g) > queues_limit(g->config.queues, QUEUE_EARLY, KEPT_BYTES_MAX)) return;
-    if (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_GHOSTS) return;
+    if (!g->relay.region_count) return;
     struct outdated *o = mem_alloc(sizeof *o);
     *o = (struct outdated){.next = g->services->outdated, .shard = shard, .key_hash = key_hash, .since_us = g->now.mono_us};
     wire_init(&w, g->config.replicas);
@@ -83,8 +83,9 @@ int64_t outdated_tick(struct gossip *g) {
             at = &o->next;
     }
     if (g->services->outdated) return g->now.mono_us + RETRY_MS * MS;
-    bool may_come = g->services->fetches.next_us != INT64_MAX || (g->own.far_state.fills && atomic_load(&g->config.memory->ghosts));
-    if (!g->config.memory || !atomic_load(&g->config.memory->ghosts)) prefixes_drop(g);
+    bool has_ghosts = g->config.memory && atomic_load(&g->config.memory->ghosts);
+    bool may_come = g->services->fetches.next_us != INT64_MAX || (g->own.far_state.fills && has_ghosts);
+    if (!has_ghosts) prefixes_drop(g);
     if (!may_come) buf_fini(&g->replication->missed_patches);
     return INT64_MAX;
 }

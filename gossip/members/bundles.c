@@ -159,7 +159,6 @@ static void sift_after(struct sifting *s, struct bytes part, struct wire_reader 
 static void sift_part(struct sifting *s, struct bytes part) {
     struct wire_reader r;
     assert(part.len >= PART_HEADER);
-    if (take_big_endian(part.data + PART_HEADER - 2, 2) != 1) return; /* a part of a message from before the upgrade */
     if (wire_open_from(&r, between(part.data + PART_HEADER, part.data + part.len), s->g->config.replicas, WIRE_FOREIGN) != STATUS_OK)
         return;
     uint64_t kind = wire_read_u64(&r);

@@ -1,4 +1,4 @@
-/* The bundles of a relay (relay.c) from format level 3 on. Their content depends on how full the link is. */
+/* The bundles of a relay (relay.c). Their content depends on how full the link is. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_BUNDLES_H
 #define ANNEAL_GOSSIP_MEMBERS_BUNDLES_H
 

@@ -10,10 +10,9 @@
  *
  *   DIGEST  := ... wall-clock                       the sender's own; every heartbeat, and at once when a link comes up
  *   MEMBERS := ... count (member wall-clock)*       of others, as the sender has heard them itself
- *   CLOCK   := token [wall-clock]                   a question, or its answer; from level 3 on
+ *   CLOCK   := token [wall-clock]                   a question, or its answer
  *
- * A token tells its sender when it has asked. All releases return the token of a member table. So below level 3 the question is a table
- * and a request for a digest, which has the clock.
+ * A token tells its sender when it has asked.
  *
  * A member's own clock is only taken from a message that is newer than all before, since an attacker may replay old ones. While a member
  * sends nothing to this node, the clock that other members report for it is used, and they are asked by tables. So a node that reaches only
@@ -91,22 +90,20 @@ static bool is_due(const struct gossip *g, const struct member *m, int64_t about
     return !m->clock.asked_us || m->clock.asked_us < m->found_us || g->now.mono_us - m->clock.asked_us >= pause_us;
 }
 
-bool clocks_ask(struct gossip *g, struct member *m) {
+void clocks_ask(struct gossip *g, struct member *m) {
     struct clock_heard *c = &m->clock;
     struct wire_writer w;
-    bool by_digest = gossip_level(g) < LEVEL_CLOCK_TABLES, by_table = by_digest || c->reported_gap_ms > CLOCK_STEADY_MS;
-    if (!is_due(g, m, max_i64(c->is_indirect ? 0 : gap_ms(g, c), c->reported_gap_ms), by_table) || !member_is_heard(g, m)) return false;
+    bool by_table = c->reported_gap_ms > CLOCK_STEADY_MS;
+    if (!is_due(g, m, max_i64(c->is_indirect ? 0 : gap_ms(g, c), c->reported_gap_ms), by_table) || !member_is_heard(g, m)) return;
     c->asked_us = g->now.mono_us;
     uint64_t token = token_base(g) + (uint64_t)c->asked_us;
     if (by_table) {
         members_write_join(g, &w, token - 1); /* each token is accepted once */
         transfer_send(g, m, &w);
     }
-    if (by_digest) return true;
     message_begin(g, &w, MESSAGE_CLOCK);
     wire_u64(&w, token);
     transfer_send(g, m, &w);
-    return false;
 }
 
 bool clocks_are_awaited(const struct gossip *g) {
@@ -135,23 +132,21 @@ void clocks_write_own(struct gossip *g, struct wire_writer *w) { write_clock(w, 
 static void take_reading(struct gossip *g, struct clock_heard *c, int64_t least_ms, bool answers) {
     take_least(g, c, least_ms, false);
     if (answers) take_most(g, c, c->answered_us);
-    if (answers) c->owes_digest = false;
     time_settle(g);
 }
 
-int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *from, bool is_answer) {
-    if (r->bad || r->at == r->end) return g->now.wall_ms; /* an older version of anneal does not send its clock */
+int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *from) {
     int64_t least_ms = read_clock(g, r);
     bool fresh = from->transfer.fresh_us == g->now.mono_us;
     if (r->bad || !fresh) return 0;
-    take_reading(g, &from->clock, least_ms, is_answer && from->clock.owes_digest); /* other digests come by other ways, and may be older */
+    take_reading(g, &from->clock, least_ms, false);
     return g->now.wall_ms - (from->clock.offset_ms - least_ms);
 }
 
 void clock_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_writer w;
     uint64_t token = wire_read_u64(r);
-    if (r->bad || gossip_level(g) < LEVEL_CLOCK_TABLES) return;
+    if (r->bad) return;
     if (r->at < r->end) {
         int64_t least_ms = read_clock(g, r);
         if (!r->bad && take_token(g, &from->clock, token)) take_reading(g, &from->clock, least_ms, true);
@@ -191,7 +186,7 @@ static int64_t hear_of(const struct gossip *g, struct member *m, int64_t least_m
 
 void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered) {
     struct member *from = member_find(g, message_with(r)->sender);
-    uint64_t count = r->bad || r->at == r->end ? 0 : wire_read_u64(r);
+    uint64_t count = r->bad ? 0 : wire_read_u64(r);
     int64_t widest_ms = 0, asked_us = from && take_token(g, &from->clock, answered) ? from->clock.answered_us : 0;
     if (count > MEMBERS_MAX) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
@@ -201,6 +196,5 @@ void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered) {
         if (m) widest_ms = max_i64(widest_ms, hear_of(g, m, least_ms, asked_us));
     }
     if (from) from->clock.reported_gap_ms = widest_ms;
-    if (from && asked_us) from->clock.owes_digest = gossip_level(g) < LEVEL_CLOCK_TABLES; /* at level 3, a table may overtake a digest */
     time_settle(g);
 }

@@ -17,7 +17,6 @@ struct clock_heard {
     int64_t reported_gap_ms; /* by how much the clocks in the member's last table looked behind */
     int64_t asked_us;        /* when the member was last asked for its clock; 0: never */
     int64_t answered_us;     /* the send time of the last answered request */
-    bool owes_digest;        /* the member answered by a table; the digest with its clock follows */
 };
 
 /* True if the last message was late by more than a second, or the clock was set back. An answer will tell which. */
@@ -25,12 +24,11 @@ static inline bool clock_is_doubted(const struct clock_heard *c) { return c->off
 
 void clocks_write_own(struct gossip *g, struct wire_writer *w); /* for digests */
 /* Returns the approximate cluster time at which the digest was sent. */
-int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *from, bool is_answer);
+int64_t clocks_read_own(struct gossip *g, struct wire_reader *r, struct member *from);
 void clocks_write(const struct gossip *g, struct wire_writer *w); /* the clocks of others, for member tables */
 void clocks_read(struct gossip *g, struct wire_reader *r, uint64_t answered);
-/* Asks a member for its clock, if that is due. True: the caller must ask it for a digest now. */
-bool clocks_ask(struct gossip *g, struct member *m);
-bool clocks_are_awaited(const struct gossip *g); /* this node's clock may be far ahead, and the first answers will tell */
+void clocks_ask(struct gossip *g, struct member *m); /* asks a member for its clock, if that is due */
+bool clocks_are_awaited(const struct gossip *g);     /* this node's clock may be far ahead, and the first answers will tell */
 message_reader clock_read;
 
 #endif

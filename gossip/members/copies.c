@@ -18,15 +18,12 @@ bool copies_may_dial(struct gossip *g, struct bytes table) {
 
 /* ------------------------------------------------------------------- restore */
 
-/* Releases before 0.5.0 do not tell their store. */
-static bool has_other_store(const struct gossip *g, struct replica_id sender, const struct sender_info *info) {
-    if (info->tells_store) return info->store && g->config.store && info->store != g->config.store;
-    return !info->process.is_known ||
-           process_is_senior(info->process.started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
+static bool has_other_store(const struct gossip *g, const struct sender_info *info) {
+    return info->store && g->config.store && info->store != g->config.store;
 }
 
 bool copies_admit(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
-    if (!(g->config.restores || info->process.flags & SENDER_RESTORES) || !*info->address || !has_other_store(g, sender, info)) return true;
+    if (!(g->config.restores || info->process.flags & SENDER_RESTORES) || !*info->address || !has_other_store(g, info)) return true;
     if (is_time_to_note(g, &g->copies.noted_us))
         gossip_note(g,
                     "node %s is refused: %s has restore-from, and the two have different object stores. A restore starts a new cluster, so "
@@ -34,7 +31,7 @@ bool copies_admit(struct gossip *g, struct replica_id sender, const struct sende
                     gossip_node_name(sender.node, info->address).text, g->config.restores ? "this node" : "it");
     if (g->config.restores && !g->own.joined) g->copies.original_us = g->now.mono_us;
     foreign_look(g);
-    if (info->process.is_known && info->asks & ASKS_ANSWER) calls_make(g, info->address, &(struct notice){0});
+    if (info->asks & ASKS_ANSWER) calls_make(g, info->address, &(struct notice){0});
     return false;
 }
 

@@ -68,9 +68,9 @@ static void read_notice(struct gossip *g, const struct notice *notice) {
 
 static void meet_own_duplicate(struct gossip *g, struct replica_id other, const struct sender_info *info) {
     const struct process *p = &info->process;
-    if (p->is_known && p->home == g->config.home) return; /* a late frame of an earlier process */
+    if (p->home == g->config.home) return; /* a late frame of an earlier process */
     bool yields =
-        p->is_known && !(p->flags & SENDER_HELD) &&
+        !(p->flags & SENDER_HELD) &&
         (g->duplicate.held || process_is_senior(p->started_us, other.incarnation, duplicate_started_us(g), g->config.self.incarnation));
     if (yields)
         hold(g, info->address);
@@ -153,7 +153,7 @@ static bool was_there_first(const struct gossip *g, const struct member *m, stru
     int64_t started_us = is_former(m, other) && before->is_known && before->started_us < p->started_us && !(before->flags & SENDER_HELD)
                              ? before->started_us
                              : p->started_us;
-    if (!p->is_known || p->flags & SENDER_HELD) return false;
+    if (p->flags & SENDER_HELD) return false;
     if (!m->process.is_known) return is_former(m, other);
     return process_is_senior(started_us, is_alive(g, m) ? other.incarnation : UINT64_MAX, m->process.started_us, m->id.incarnation);
 }
@@ -174,8 +174,7 @@ static bool admit_senior(struct gossip *g, struct member *m, struct replica_id o
 bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
     const struct process *p = &info->process;
     struct member *m = member_of_node(g, sender.node);
-    if (!g->config.home) return true;
-    if (p->is_known && info->notice.kind) {
+    if (info->notice.kind) {
         read_notice(g, &info->notice);
         return false;
     }
@@ -191,7 +190,7 @@ bool duplicate_admit(struct gossip *g, struct replica_id sender, const struct se
         return true;
     }
     bool shares_address = m && address_is_same(m->address, info->address);
-    bool is_restart = m && (p->is_known && m->process.is_known ? p->home == m->process.home : shares_address);
+    bool is_restart = m && (m->process.is_known ? p->home == m->process.home : shares_address);
     if (m && !is_restart && was_there_first(g, m, sender, p)) return admit_senior(g, m, sender, info);
     if (!m || is_restart || !is_alive(g, m)) return !(p->flags & SENDER_HELD);
     tell_member(g, m, false, sender, info->address);
@@ -212,7 +211,6 @@ void duplicate_note_table(struct member *m, const struct sender_info *info) {
     int64_t started_us = m->process.started_us;
     bool is_late =
         m->process.is_known && started_us < info->process.started_us && !((m->process.flags | info->process.flags) & SENDER_HELD);
-    if (!info->process.is_known) return;
     m->process = info->process;
     if (is_late) m->process.started_us = started_us;
     if (m->duplicate.former.process.home == m->process.home) m->duplicate.former.incarnation = 0; /* the directory's lock was free */
@@ -226,9 +224,7 @@ void duplicate_stranger(struct gossip *g, struct replica_id sender) {
 
 static bool is_at(const struct member *m, struct bytes address) { return bytes_equal(bytes_str(m->address), address); }
 
-bool duplicate_shield(const struct gossip *g, const struct member *m, struct bytes address) {
-    return g->config.home && is_alive(g, m) && !is_at(m, address);
-}
+bool duplicate_shield(const struct gossip *g, const struct member *m, struct bytes address) { return is_alive(g, m) && !is_at(m, address); }
 
 bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct replica_id id) {
     return m->duplicate.senior && m->duplicate.senior == id.incarnation && g->now.mono_us >= m->duplicate.senior_us;
@@ -237,7 +233,7 @@ bool duplicate_takes_over(const struct gossip *g, const struct member *m, struct
 /* A restart in the same directory clears `former` with the new process's first table. */
 bool duplicate_in_grace(const struct gossip *g, const struct member *m) {
     if (!m->duplicate.former.incarnation || !m->duplicate.former.until_us || g->now.mono_us < m->duplicate.former.until_us) return false;
-    return m->duplicate.former.process.is_known && m->process.is_known && !g->config.is_mesh && gossip_level(g) >= LEVEL_GRACE;
+    return m->duplicate.former.process.is_known && m->process.is_known && !g->config.is_mesh;
 }
 
 bool duplicate_awaited(const struct gossip *g, const struct member *m, struct replica_id id) {
@@ -253,7 +249,7 @@ static bool may_live(const struct gossip *g, const struct member *m) {
 /* A process that has yielded is not awaited, since it had time to send its writes. */
 struct member_duplicate duplicate_displace(const struct gossip *g, const struct member *m, struct bytes address) {
     struct member_duplicate duplicate = {.former = m->duplicate.former, .noted_us = m->duplicate.noted_us};
-    if (!g->config.home || m->unidentified || !may_live(g, m) || is_at(m, address)) return duplicate;
+    if (m->unidentified || !may_live(g, m) || is_at(m, address)) return duplicate;
     duplicate.former.incarnation = m->id.incarnation;
     duplicate.former.process = m->process;
     duplicate.former.writers = 0;

@@ -1,4 +1,4 @@
-/* The **flow** to a member of another region, from format level 3 on. Its messages are compressed, and wait here in a queue for each class
+/* The **flow** to a member of another region. Its messages are compressed, and wait here in a queue for each class
  * of traffic, where a short one can overtake a long one. A congestion window keeps the link's queue short (congestion.h).
  *
  * Messages of one class keep their order. */
@@ -21,9 +21,7 @@ enum traffic {
     TRAFFIC_CLASSES
 };
 
-static inline bool member_has_flow(const struct gossip *g, const struct member *m) {
-    return !m->near && m->present && gossip_level(g) >= LEVEL_FAR_LINKS;
-}
+static inline bool member_has_flow(const struct member *m) { return !m->near && m->present; }
 
 /* ------------------------------------------------------------------ flow_send.c */
 

@@ -155,7 +155,7 @@ int64_t flow_backoff_us(const struct member *m) {
 
 bool flow_skips_beat(const struct gossip *g, const struct member *m) {
     uint64_t beats = (uint64_t)(round_trip_us(m) / (g->config.heartbeat_ms * MS));
-    return beats > 1 && member_has_flow(g, m) && (g->own.heartbeat + m->id.node) % beats;
+    return beats > 1 && member_has_flow(m) && (g->own.heartbeat + m->id.node) % beats;
 }
 
 bool flow_repeats_table(const struct gossip *g, struct member *m, int64_t changed_us) {
@@ -187,7 +187,7 @@ bool flow_has_had_echo(const struct member *m) { return m->flow && m->flow->echo
 /* A member that sends no echoes counts as silent, since this node does not reach it. */
 bool flow_is_overdue(struct gossip *g, struct member *m, enum traffic answer, int64_t asked_us, int64_t patience_us) {
     if (g->now.mono_us - asked_us < patience_us) return false;
-    if (!m->up || !member_has_flow(g, m) || !member_is_heard(g, m)) return true;
+    if (!m->up || !member_has_flow(m) || !member_is_heard(g, m)) return true;
     struct flow *f = flow_of(g, m);
     int64_t echo_us = f->echoed_us + f->round_trip_us, since_us = echo_us > asked_us + patience_us ? echo_us : asked_us + patience_us;
     f->wants_probe = true;

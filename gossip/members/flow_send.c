@@ -75,7 +75,7 @@ uint64_t flow_queued_in_all(const struct member *m) {
 }
 
 void flow_owe(struct gossip *g, struct member *m, enum traffic traffic, bool owes) {
-    if (member_has_flow(g, m)) flow_of(g, m)->queues[traffic].owes = owes;
+    if (member_has_flow(m)) flow_of(g, m)->queues[traffic].owes = owes;
 }
 
 /* ------------------------------------------------------------------- pacing */
@@ -284,7 +284,7 @@ static enum traffic class_of(const struct parcel *parcel) {
 }
 
 bool flow_takes(struct gossip *g, struct member *m, struct parcel *parcel) {
-    enum traffic traffic = member_has_flow(g, m) ? class_of(parcel) : TRAFFIC_CLASSES;
+    enum traffic traffic = member_has_flow(m) ? class_of(parcel) : TRAFFIC_CLASSES;
     if (traffic != TRAFFIC_CLASSES) push(g, m, traffic, parcel);
     return traffic != TRAFFIC_CLASSES;
 }
@@ -299,7 +299,7 @@ int64_t flows_tick(struct gossip *g) {
     int64_t next_us = INT64_MAX;
     for (uint32_t i = 0; i < g->member_count; i++) {
         struct member *m = g->members[i];
-        if (!m->up || !member_has_flow(g, m)) continue;
+        if (!m->up || !member_has_flow(m)) continue;
         const struct flow *f = flow_of(g, m);
         send_due(g, m);
         if (has_room_for_owed(f)) members_tell(g, MEMBER_HAS_ROOM, m);

@@ -1,12 +1,11 @@
-/* Handles incompatible nodes of this cluster: this node cannot read their frame version, or they do not know its format level.
+/* Handles incompatible nodes of this cluster: they have a newer format, or run a release before 0.5.0.
  *
  * Only frames that the cluster's key decrypts count here. The header of a frame and its cipher are the same in all versions, and so is the
- * beginning of a member table. The log file names each such node and both versions.
+ * beginning of a member table. The log file names each such node, and what to do.
  *
  * One of the two must stop serving, or a rolling upgrade would go on and replace the last node that has the data. The newcomer does. This
- * node is **stranded** while it receives frames from a foreign process that started before it, unless it has members that are older still,
- * or knows that its cluster was upgraded. A stranded node is not ready, and its clients get LOADING. An older release that is the newcomer
- * lacks this logic. It is told that the cluster refuses it, which has the same effect. */
+ * node is **stranded** while it receives frames from a foreign process that started before it, unless it has members that are older still.
+ * A stranded node is not ready, and its clients get LOADING. */
 
 #include "gossip/members/state.h"
 
@@ -14,23 +13,14 @@ static bool is_reachable(const struct gossip *g, const struct foreigner *f) {
     return f->heard_us && g->now.mono_us - f->heard_us < g->config.down_ms * MS;
 }
 
-static void describe(const struct gossip *g, const struct foreigner *f, struct buf *out) {
+static void describe(const struct foreigner *f, struct buf *out) {
     buf_printf(out, "node %s ", gossip_node_name(f->id.node, f->address).text);
-    if (f->version < seal_version(LEVEL_FIRST))
-        buf_printf(out,
-                   "speaks version %u of the protocol (release 0.0.1), and this node speaks versions %u to %u. These releases cannot run "
-                   "together: stop all nodes and start them again from their disks or their object store",
-                   f->version, seal_version(LEVEL_FIRST), seal_version(LEVEL_HIGHEST));
-    else if (f->version > seal_version(LEVEL_HIGHEST))
-        buf_printf(out,
-                   "speaks version %u of the protocol (format level %u), and this node speaks versions %u to %u (up to format level %d). "
-                   "This node needs a newer release",
-                   f->version, seal_level(f->version), seal_version(LEVEL_FIRST), seal_version(LEVEL_HIGHEST), LEVEL_HIGHEST);
+    if (f->version > SEAL_VERSION)
+        buf_printf(out, "has format level %u, and this node knows only up to level %d. This node needs a newer release", f->version - 1,
+                   FORMAT_LEVEL);
     else
-        buf_printf(out,
-                   "knows only format level %u (version %u of the protocol), and this node is at format level %u (version %u). "
-                   "That node needs a newer release",
-                   seal_level(f->version), f->version, gossip_level(g), seal_version(gossip_level(g)));
+        buf_put_str(out, "runs a release before 0.5.0, which cannot work beside this one. Upgrade all nodes to 0.5.0 first, or stop all "
+                         "nodes and start this release from their disks or their object store");
 }
 
 /* ----------------------------------------------------------------- stranded */
@@ -38,22 +28,19 @@ static void describe(const struct gossip *g, const struct foreigner *f, struct b
 static bool has_senior_member(const struct gossip *g, const struct foreigner *f) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
-        bool older_release = m->levels.highest == LEVEL_FIRST; /* later releases may have founded a cluster with this node */
-        if (member_counts(m) && member_is_heard(g, m) && (older_release || m->epoch < f->epoch)) return true;
+        if (member_counts(m) && member_is_heard(g, m) && m->epoch < f->epoch) return true;
     }
     return false;
 }
 
 static bool strands(const struct gossip *g, const struct foreigner *f) {
-    bool upgraded = gossip_level(g) > LEVEL_FIRST && !g->levels.founded;
-    if (!is_reachable(g, f) || (upgraded && f->version < seal_version(gossip_level(g)))) return false;
-    return f->epoch < g->levels.started_ms && !has_senior_member(g, f);
+    return is_reachable(g, f) && f->epoch < g->own.started_ms && !has_senior_member(g, f);
 }
 
 bool foreign_strands(const struct gossip *g, struct buf *why) {
     for (uint32_t i = 0; i < FOREIGNERS_MAX; i++) {
         if (!strands(g, &g->foreign.nodes[i])) continue;
-        if (why) describe(g, &g->foreign.nodes[i], why);
+        if (why) describe(&g->foreign.nodes[i], why);
         return true;
     }
     return false;
@@ -96,10 +83,9 @@ void foreign_look(struct gossip *g) {
     if (unfit == before) return;
     g->foreign.unfit = unfit;
     g->foreign.stranded = unfit != UNFIT_NOT;
-    if (unfit == UNFIT_VERSION) g->levels.met_older = true;
     if (unfit == UNFIT_VERSION)
-        gossip_note(g, "this node is not ready, and its clients get the error LOADING: its protocol version is incompatible with the "
-                       "existing members");
+        gossip_note(g,
+                    "this node is not ready, and its clients get the error LOADING: its release cannot work beside the existing members");
     else if (unfit > UNFIT_UNANSWERED)
         gossip_note(g, "this node is not ready, and its clients get the error LOADING: it %s", unfit_text(unfit)->text);
     else if (before > UNFIT_UNANSWERED)
@@ -107,37 +93,10 @@ void foreign_look(struct gossip *g) {
     if (g->config.refused) g->config.refused(g->config.applied.self, unfit > UNFIT_UNANSWERED || g->own.refused);
 }
 
-/* ------------------------------------------------------------ turning away */
-
-/* Tells a node that it is refused, one node at a time, on a separate link. It must not become a member, or the others would wait for it. */
-static void turn_away(struct gossip *g, const struct sender_info *info) {
-    struct join *j = &g->foreign.knocker;
-    if (j->link >= 0 || !*info->address) return;
-    *j = (struct join){.link = members_dial(g, info->address, false)};
-    if (j->link >= 0) g->links.join[j->link] = j;
-    g->foreign.token = info->token;
-    g->foreign.level = levels_highest_of(info->asks);
-    g->foreign.hangup_us = g->now.mono_us + g->config.heartbeat_ms * MS;
-}
-
-static void send_refusal(struct gossip *g, struct join *j) {
-    struct wire_writer w;
-    message_begin(g, &w, MESSAGE_MEMBERS);
-    wire_u64(&w, ASKS_REFUSES | levels_asks(g));
-    wire_u64(&w, 0);
-    wire_u64(&w, g->foreign.token);
-    wire_u64(&w, 0);
-    transfer_send_link_as(g, j->link, &w, seal_version(g->foreign.level));
-    j->said_us = g->now.mono_us;
-}
-
 void foreign_tick(struct gossip *g) {
-    struct join *j = &g->foreign.knocker;
     if (!g->foreign.any) return;
-    if (j->link >= 0 && j->up && !j->said_us) send_refusal(g, j);
-    if (j->link >= 0 && g->now.mono_us >= g->foreign.hangup_us) members_hangup_join(g, j);
     foreign_look(g);
-    g->foreign.any = j->link >= 0 || foreign_is_heard(g);
+    g->foreign.any = foreign_is_heard(g);
 }
 
 /* ------------------------------------------------------------------ receiving */
@@ -161,7 +120,7 @@ static void note_sender(struct gossip *g, struct replica_id id, unsigned version
     if (!f) return;
     if (!is_reachable(g, f) || replica_id_compare(f->id, id) != 0) {
         bool at_once = !g->own.begun || g->now.mono_us - g->own.since_us < g->config.down_ms * MS;
-        *f = (struct foreigner){.id = id, .epoch = at_once ? g->levels.started_ms - 1 : UINT64_MAX};
+        *f = (struct foreigner){.id = id, .epoch = at_once ? g->own.started_ms - 1 : UINT64_MAX};
     }
     f->heard_us = g->now.mono_us;
     f->version = version;
@@ -171,7 +130,7 @@ static void note_sender(struct gossip *g, struct replica_id id, unsigned version
         memcpy(f->address, info->address, sizeof f->address);
     }
     if (!is_time_to_note(g, &f->noted_us)) return;
-    describe(g, f, &text);
+    describe(f, &text);
     buf_put_byte(&text, 0);
     bool is_of_other_group = info && *info->label.name && strcmp(info->label.name, g->config.group) != 0; /* only the mesh reaches it */
     if (g->config.note && (!g->config.is_mesh || is_of_other_group)) g->config.note(g->config.arg, (const char *)text.data);
@@ -181,30 +140,27 @@ static void note_sender(struct gossip *g, struct replica_id id, unsigned version
 void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) {
     struct sender_info info;
     bool has_sender_info = sender_info_of_message(g, message, &info);
-    if (has_sender_info && version < seal_version(LEVEL_FIRST) && levels_are_announced(info.asks))
-        return; /* a node of this release looks for 0.0.1 */
     g->stats.frames_version++;
     note_sender(g, sender, version, has_sender_info ? &info : NULL);
 }
 
-bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes message) {
+static bool is_foreign(struct gossip *g, struct replica_id sender) {
+    const struct foreigner *f = entry_of(g, sender);
+    return f && f->heard_us && replica_id_compare(f->id, sender) == 0;
+}
+
+/* Only a member table tells the release. */
+bool foreign_admits(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) {
     const struct member *from = member_known(g, sender);
     struct sender_info info;
-    if ((from && from->levels.highest >= gossip_level(g)) || replica_id_compare(sender, g->config.self) == 0) return true;
-    bool has_sender_info = sender_info_of_message(g, message, &info);
-    if (has_sender_info && levels_highest_of(info.asks) >= gossip_level(g)) return true;
-    if (!has_sender_info) {
-        g->stats.frames_stranger++;
-        return false;
-    }
-    g->stats.frames_version++;
-    note_sender(g, sender, seal_version(levels_highest_of(info.asks)), &info);
-    if (!foreign_strands(g, NULL)) turn_away(g, &info);
+    if (from && from->process.is_known) return true;
+    if (sender_info_of_message(g, message, &info) ? info.is_supported : !is_foreign(g, sender)) return true;
+    foreign_frame(g, sender, version, message);
     return false;
 }
 
 void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level) {
-    note_sender(g, sender, seal_version(level), &(struct sender_info){.epoch = g->levels.started_ms - 1});
+    note_sender(g, sender, level + 1, &(struct sender_info){.epoch = g->own.started_ms - 1});
 }
 
 #define UNANSWERED_MAX 10U
@@ -212,7 +168,7 @@ void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level)
 void foreign_unanswered(struct gossip *g, const char *address, uint32_t times) {
     if (times == UNANSWERED_MAX && !foreign_is_heard(g) && !mismatch_explains_silence(g))
         gossip_note(g,
-                    "%s accepts connections but does not answer. It may be loading its data or frozen, or it cannot reach this node "
-                    "at %s (gossip-advertise)",
+                    "%s accepts connections but does not answer. It may be loading its data or frozen, run a release before 0.5.0, "
+                    "or be unable to reach this node at %s (gossip-advertise)",
                     address, g->config.address);
 }

@@ -55,7 +55,7 @@ static void write_label(struct wire_writer *w, const char *name, uint64_t flags)
 
 void label_write(struct gossip *g, struct wire_writer *w) {
     const char *name = own_name(g, 0);
-    bool is_one_of_several = g->groups.mesh.several || is_voter_only(name); /* so that earlier releases do not take that name */
+    bool is_one_of_several = g->groups.mesh.several || is_voter_only(name); /* no group takes that name */
     uint64_t flags = (*g->config.group ? LABEL_NAMED : 0U) | (g->config.is_mesh ? LABEL_MESH : 0U) |
                      (is_one_of_several ? LABEL_SEVERAL : 0U) | (g->groups.refused ? LABEL_REFUSED : 0U);
     if (*name || flags) write_label(w, name, flags);
@@ -148,7 +148,7 @@ static void clash(struct gossip *g, struct replica_id sender, const struct sende
     if (yields || is_time_to_note(g, &g->groups.noted_us)) note_clash(g, sender, info, why);
     if (yields)
         give_way(g);
-    else if (info->process.is_known && info->asks & ASKS_ANSWER)
+    else if (info->asks & ASKS_ANSWER)
         calls_make(g, info->address, &(struct notice){0});
 }
 

@@ -10,7 +10,6 @@
 #include "gossip/members/state.h"
 
 #define TURN_BEATS 2 /* how long an address keeps its link while others wait */
-#define PROBE_EVERY 4u
 
 /* NOLINTBEGIN(bugprone-macro-parentheses): the first argument names a new variable */
 #define EACH_ENTRY(e, g) for (__typeof__(&(g)->joins.entries[0]) e = (g)->joins.entries; e < (g)->joins.entries + (g)->joins.count; e++)
@@ -205,26 +204,12 @@ static void find_members(struct gossip *g, struct join_entry *e) {
     }
 }
 
-/* Release 0.0.1 drops this node's frames silently. It answers a join message in its own version, and so identifies itself (foreign.c).
- * It cannot dial an address with a port for broadcasts. */
-static void probe(struct gossip *g, const struct join *j) {
-    struct wire_writer w;
-    const char *whole = g->config.address;
-    char plain[GOSSIP_ADDRESS_MAX];
-    snprintf(plain, sizeof plain, "%.*s", (int)strcspn(whole, "@"), whole);
-    g->config.address = plain;
-    members_write_probe(g, &w);
-    g->config.address = whole;
-    transfer_send_link_as(g, j->link, &w, seal_version(LEVEL_FIRST) - 1);
-}
-
 static void knock(struct gossip *g, struct join *j) {
     if (!j->up || (j->said_us && g->now.mono_us - j->said_us < g->config.heartbeat_ms * MS)) return;
     j->said_us = g->now.mono_us;
     struct wire_writer w;
     members_write_join(g, &w, j->token);
     transfer_send_link(g, j->link, &w);
-    if (j->unanswered % PROBE_EVERY == 1 && g->config.founds && !j->answered) probe(g, j);
     foreign_unanswered(g, j->address, ++j->unanswered);
 }
 

@@ -14,7 +14,7 @@ void gossip_join_failed(struct gossip *g, const char *entry);
 
 /* True if two addresses differ at most in what follows an @, which is the port for broadcasts. */
 bool address_is_same(const char *a, const char *b);
-/* Copies an address for people to read: "a:7@7" becomes "a:7". Only release 0.1.0 needs to be told a port twice. */
+/* Copies an address for people to read: "a:7@7" becomes "a:7". */
 void address_show(const char *address, char out[GOSSIP_ADDRESS_MAX]);
 
 /* An address that is dialled. It has a link of its own until a member is found there. */

@@ -1,4 +1,5 @@
-/* The kinds of messages: number on the wire, name, reader, flags. gossip/MESSAGES.md has their fields. Only gossip.c uses the readers. */
+/* The kinds of messages: number on the wire, name, reader, flags. gossip/MESSAGES.md has their fields. Only gossip.c uses the readers.
+ * The numbers 11 and 12 are reserved. */
 #ifndef ANNEAL_GOSSIP_MEMBERS_KINDS_H
 #define ANNEAL_GOSSIP_MEMBERS_KINDS_H
 
@@ -19,8 +20,6 @@ enum { KIND_OPEN = 1, KIND_URGENT = 2 };
     X(8, AWAITED, awaited_read, 0)                                                                                                         \
     X(9, POSTS, posts_read, KIND_URGENT)                                                                                                   \
     X(10, VIEWS, views_read, 0)                                                                                                            \
-    X(11, FETCH, fetch_read, KIND_URGENT)                                                                                                  \
-    X(12, FETCHED, fetched_read, KIND_URGENT)                                                                                              \
     X(13, MAXMEMORY, maxmemory_read, 0)                                                                                                    \
     X(14, COUNT, census_read, 0)                                                                                                           \
     X(15, COUNTED, census_answer_read, 0)                                                                                                  \

@@ -33,7 +33,7 @@ static bool is_dialled_in_vain(const struct gossip *g, const struct member *m) {
 /* After a partition, TCP may wait as long again before it retransmits. A new connection works at once. If that gets no echo
  * either, the other direction is at fault. */
 static bool is_partitioned(struct gossip *g, const struct member *m) {
-    if (m->near || !m->last_message_us || gossip_level(g) < LEVEL_FAR_LINKS) return false;
+    if (m->near || !m->last_message_us) return false;
     if (m->up && member_counts(m) && flow_has_had_echo(m) && is_echo_overdue(g, m)) return true;
     if (member_is_heard(g, m) || !relay_pings(g, m)) return false; /* other members fall silent when their relay changes */
     return m->up ? g->links.up_us[m->link] <= m->transfer.fresh_us

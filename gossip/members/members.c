@@ -22,7 +22,7 @@
 
 #include "gossip/members/flow.h"
 
-/* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. GRACE, with GONE and from format level 3 on: its
+/* RECOVERED: the member started with data from its disk. ABSENT: it is absent for the sender. GRACE, with GONE: its
  * grace period runs. GONE without it is final. */
 enum { FLAG_LEFT = 1, FLAG_GONE = 2, FLAG_RECOVERED = 4, FLAG_ABSENT = 8, FLAG_GRACE = 16, FLAGS_ALL = 31 };
 
@@ -161,7 +161,6 @@ struct record {
  * its old data, it must start over. */
 static bool lacks_resets(const struct member *m) { return !member_counts(m) && !m->grace.runs; }
 
-static bool has_grace_periods(struct gossip *g) { return !g->config.is_mesh && gossip_level(g) >= LEVEL_GRACE; }
 static bool says_grace(const struct record *r) { return (r->flags & (FLAG_GONE | FLAG_GRACE | FLAG_LEFT)) == (FLAG_GONE | FLAG_GRACE); }
 
 /* A grace period that has ended does not begin again. */
@@ -236,7 +235,7 @@ static void member_merge(struct gossip *g, struct member *m, const struct record
         member_replace(g, m, r, lacks_resets(m));
         return;
     }
-    if (r->epoch > m->epoch && has_grace_periods(g)) m->epoch = r->epoch;
+    if (r->epoch > m->epoch && !g->config.is_mesh) m->epoch = r->epoch;
     if (r->heartbeat > m->heartbeat) {
         m->heartbeat = r->heartbeat;
         if (!(r->flags & FLAG_ABSENT)) on_heard(g, m);
@@ -451,22 +450,13 @@ static void write_records(struct gossip *g, struct wire_writer *w, enum named na
 
 static void write_members(struct gossip *g, struct wire_writer *w, enum named named, uint64_t asks, uint64_t token, uint64_t answered) {
     message_begin(g, w, MESSAGE_MEMBERS);
-    wire_u64(w, asks | levels_asks(g));
+    wire_u64(w, asks | ASKS_OWN_LEVEL);
     wire_u64(w, token);
     wire_u64(w, answered);
     write_records(g, w, named);
     clocks_write(g, w);
     sender_info_write(g, w, NULL);
     places_write(g, w, named);
-}
-
-void members_write_probe(struct gossip *g, struct wire_writer *w) {
-    message_begin(g, w, MESSAGE_MEMBERS);
-    wire_u64(w, ASKS_ANSWER | levels_asks(g));
-    wire_u64(w, 0);
-    wire_u64(w, 0);
-    wire_u64(w, 1);
-    write_record(w, g->config.self_index, g->config.address, "", "", g->own.epoch, g->own.heartbeat, g->own.recovered ? FLAG_RECOVERED : 0u);
 }
 
 #define FAR_RECORD_MS 25 /* absent members take about 2 kB/s in the tables that a node sends to other regions */
@@ -571,7 +561,8 @@ static void look_whether_refused(struct gossip *g) {
 void members_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct replica_id sender = message_with(r)->sender;
     struct sender_info info;
-    bool has_sender_info = sender_info_of_table(g, *r, &info);
+    if (!sender_info_of_table(g, *r, &info) || !info.is_supported) r->bad = true;
+    if (r->bad) return;
     uint64_t asks = wire_read_u64(r), token = wire_read_u64(r), answered = wire_read_u64(r);
     uint64_t count = wire_read_u64(r);
     if (id_equal(sender, g->config.self)) { /* this node has dialled itself */
@@ -580,7 +571,7 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
         return;
     }
     atomic_store(&g->groups.has_news, true);
-    if (has_sender_info && (!copies_admit(g, sender, &info) || !groups_admit(g, sender, &info) || !duplicate_admit(g, sender, &info))) return;
+    if (!copies_admit(g, sender, &info) || !groups_admit(g, sender, &info) || !duplicate_admit(g, sender, &info)) return;
     if (count > KNOWN_MAX + 1) r->bad = true;
     for (uint64_t i = 0; i < count && !r->bad; i++) {
         struct record record;
@@ -590,8 +581,8 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     sender_info_read(g, r, &info);
     places_read(g, r);
     if (r->bad) return;
-    if (asks & ASKS_REFUSES && !count && levels_highest_of(asks) > LEVEL_HIGHEST) {
-        foreign_refuses(g, sender, levels_highest_of(asks));
+    if (asks & ASKS_REFUSES && !count && asks_level(asks) > FORMAT_LEVEL) {
+        foreign_refuses(g, sender, asks_level(asks));
         return;
     }
     joins_answered(g, answered, sender);
@@ -602,7 +593,8 @@ void members_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     from = member_known(g, sender); /* its table may have made it a member */
     if (!from) return;
     if (!g->config.is_mesh && info.label.flags & LABEL_NAMED) memcpy(from->group, info.label.name, sizeof from->group);
-    levels_read(g, from, asks);
+    from->level_highest = asks_level(asks);
+    joins_note_table(g, from);
     bool speaks = from->last_message_us == g->now.mono_us; /* otherwise the message is a repeated one */
     if (speaks || !from->process.is_known) {
         duplicate_note_table(from, &info);
@@ -621,7 +613,6 @@ void members_write(struct gossip *g, struct buf *out) {
     write_records(g, &w, NAMES_ALL);
     places_write(g, &w, NAMES_ALL);
     groups_save(g, &w);
-    levels_save(g, &w);
     if (members_save_as_new(g)) wire_u64(&w, SECTION_UNSYNCED);
     wire_end(&w, out);
 }
@@ -688,7 +679,7 @@ void members_restore(struct gossip *g, struct bytes table, bool is_own) {
     }
     places_read(g, &r);
     groups_restore(g, &r, is_own);
-    levels_recover(g, &r, is_own);
+    if (members_section(&r, SECTION_UNFOUNDED)) (void)wire_read_u64(&r);
     if (!members_section(&r, SECTION_UNSYNCED) && !g->config.is_mesh) g->own.is_new = false;
     wire_close(&r);
 }
@@ -732,7 +723,7 @@ void members_greet(struct gossip *g) {
 }
 
 void members_give_up(struct gossip *g, struct member *m) {
-    mark_gone(g, m, has_grace_periods(g) && !member_has_ended(m));
+    mark_gone(g, m, !g->config.is_mesh && !member_has_ended(m));
     members_note_change(g, m);
     members_tell(g, MEMBER_CUT_OFF, m);
 }
@@ -830,11 +821,14 @@ void members_tick(struct gossip *g) {
     absent_tick(g);
     relay_tick(g);
     look_whether_refused(g);
+    for (uint32_t i = 0; i < g->member_count; i++) { /* a member's first table may be lost */
+        struct member *m = g->members[i];
+        if (m->up && member_counts(m) && !m->process.is_known) members_send(g, m, true);
+    }
     if (g->member_count) send_tables(g);
 }
 
 void members_start(struct gossip *g) {
-    g->foreign.knocker.link = -1;
     joins_start(g);
     groups_start(g);
 }
@@ -847,7 +841,6 @@ void members_free(struct gossip *g) {
     }
     joins_free(g);
     calls_free(g);
-    members_hangup_join(g, &g->foreign.knocker);
 }
 
 enum status gossip_forget(struct gossip *g, uint64_t node) {

@@ -5,12 +5,11 @@
  *
  *   both    the addresses of members of this group that only the other one knows or reaches; they are dialled as those of `join` are
  *   both    that a member of this group is gone. The mesh declares no member gone by itself: only a group knows what that costs
- *   both    the format level, and what keeps it from rising (levels.c)
  *   group   the addresses of `join` that the mesh has settled, and those of members that now belong to another group
  *   group   whether the mesh has joined, and whether it keeps this node out
  *   mesh    whether the node is new, and so must wait for each address of `join`
  *   mesh    that the group has refused this node. It then leaves the mesh, where it would count as a group */
-#include "gossip/members/levels.h"
+#include "gossip/members/state.h"
 
 #define SAME_START_MS 1000 /* a process's epochs in group and mesh differ by less than this */
 
@@ -29,7 +28,6 @@ struct outlook {
     struct buf settled; /* see joins_write_settled */
     bool joined, is_new, accepted, answered, several, refused;
     enum unfit unfit;
-    struct level_outlook levels;
 };
 
 /* ------------------------------------------------------------------- looking */
@@ -61,7 +59,6 @@ static struct outlook look(struct gossip *g) {
                           .accepted = g->mismatch.accepted,
                           .answered = has_answer(g),
                           .refused = g->groups.refused,
-                          .levels = levels_look(g),
                           .unfit = g->own.refused ? UNFIT_FULL : g->foreign.unfit};
     for (uint32_t i = 0; i < g->known_count; i++) look_at_member(g, g->known[i], &out);
     if (g->config.is_mesh) joins_write_settled(g, &out.settled);
@@ -122,7 +119,6 @@ static void teach_group(struct gossip *g, const struct outlook *mesh) {
     bool awaited = follow_members(g, mesh);
     g->groups.mesh = (struct mesh_news){mesh->joined, awaited, mesh->several, mesh->unfit};
     g->mismatch.accepted = g->mismatch.accepted || mesh->accepted;
-    levels_teach_group(g, &mesh->levels);
     joins_read_settled(g, buf_bytes(&mesh->settled));
     give_up_addresses(g, mesh);
     foreign_look(g);
@@ -132,7 +128,6 @@ static void teach_group(struct gossip *g, const struct outlook *mesh) {
 static void teach_mesh(struct gossip *g, const struct outlook *group) {
     gossip_enter(g);
     follow_members(g, group);
-    levels_teach_mesh(g, &group->levels);
     g->own.is_new = group->is_new && !g->own.has_writes;
     bool leaves = group->refused && !g->own.leaving;
     struct now now = g->now;
@@ -152,14 +147,6 @@ bool gossip_couple(struct gossip *group, struct gossip *mesh, int64_t mono_us) {
     outlook_fini(&of_group);
     outlook_fini(&of_mesh);
     return true;
-}
-
-bool gossip_has_other_groups(struct gossip *mesh) {
-    bool has = false;
-    pthread_mutex_lock(&mesh->lock);
-    for (uint32_t i = 0; i < mesh->known_count && !has; i++) has = is_of_other_data(mesh, mesh->known[i]);
-    pthread_mutex_unlock(&mesh->lock);
-    return has;
 }
 
 struct join_state gossip_join_state(struct gossip *g) {

@@ -11,9 +11,9 @@
 
 #include "core/text.h"
 #include "core/version.h"
+#include "core/minmax.h"
 #include "gossip/members/state.h"
 
-#define SHARDS_MOST 4096U
 #define DROPPED_MS_LEAST 4500 /* net/peers closes unauthenticated connections after 5 to 6.3 s */
 #define DROPPED_MS_MOST 8000
 #define UNANSWERED_MS 2000 /* shorter than a starting node's wait for its peers */
@@ -43,19 +43,8 @@ uint64_t mismatch_flags(struct gossip *g) { return (has_other_options(g) ? SENDE
 
 /* ----------------------------------------------------------- name and shards */
 
-/* Returns the shard count that gives the frame's tag with this node's cluster-name; 0: none, so the name differs. */
-static uint32_t shards_of(const struct gossip *g, struct bytes frame) {
-    struct keyring ring = {0};
-    for (uint32_t shards = 1; shards <= SHARDS_MOST; shards++) {
-        keyring_cluster(&ring, bytes_str(g->config.cluster_name), shards);
-        if (frame_has_tag(&ring, frame)) return shards;
-    }
-    return 0;
-}
-
 static bool has_other_name(const struct gossip *g, struct bytes frame, const struct sender_info *info) {
     struct keyring ring = {0};
-    if (!info->process.is_known) return !shards_of(g, frame);
     keyring_cluster(&ring, bytes_str(g->config.cluster_name), (uint32_t)info->shards);
     return !frame_has_tag(&ring, frame);
 }
@@ -67,15 +56,13 @@ static void note_mismatch(struct gossip *g, struct replica_id sender, struct byt
     if (!is_time_to_note(g, &entry->noted_us)) return;
     entry->node = sender.node;
     char name[SENDER_TEXT_MAX];
-    uint64_t shards = info->process.is_known ? info->shards : shards_of(g, frame);
     sender_info_text(bytes_str(g->config.cluster_name), name, sizeof name);
     if (has_other_name(g, frame, info))
-        gossip_note(g, "node %s has %s%s%s, and this node has \"%s\": they cannot be in one cluster",
-                    gossip_node_name(sender.node, info->address).text, info->process.is_known ? "cluster-name \"" : "another cluster-name",
-                    info->cluster, info->process.is_known ? "\"" : "", name);
-    if (shards && shards != g->config.shard_count)
+        gossip_note(g, "node %s has cluster-name \"%s\", and this node has \"%s\": they cannot be in one cluster",
+                    gossip_node_name(sender.node, info->address).text, info->cluster, name);
+    if (info->shards != g->config.shard_count)
         gossip_note(g, "node %s has shards %llu, and this node has %u: they cannot be in one cluster",
-                    gossip_node_name(sender.node, info->address).text, (unsigned long long)shards, g->config.shard_count);
+                    gossip_node_name(sender.node, info->address).text, (unsigned long long)info->shards, g->config.shard_count);
 }
 
 /* True if a reachable, serving member started before `at_us`. */
@@ -89,22 +76,20 @@ static bool has_member_from_before(const struct gossip *g, int64_t at_us) {
     return false;
 }
 
-/* Release 0.1.0 cannot yield, and sends only its epoch. */
 static bool must_yield(struct gossip *g, struct replica_id sender, const struct sender_info *info) {
     const struct process *p = &info->process;
     int64_t settled_us = g->now.mono_us - g->config.down_ms * MS;
     bool own_seeks = seeks(g);
-    if (p->is_known && own_seeks != !!(p->flags & SENDER_SEEKS)) return own_seeks;
+    if (own_seeks != !!(p->flags & SENDER_SEEKS)) return own_seeks;
     if (!own_seeks && g->own.since_us < settled_us) return false;
-    if (has_member_from_before(g, p->is_known && p->started_us > settled_us ? p->started_us : settled_us)) return false;
-    return p->is_known ? process_is_senior(p->started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation)
-                       : info->epoch < g->levels.started_ms;
+    if (has_member_from_before(g, max_i64(p->started_us, settled_us))) return false;
+    return process_is_senior(p->started_us, sender.incarnation, g->own.since_us, g->config.self.incarnation);
 }
 
 void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes frame, struct bytes message) {
     struct mismatch *f = &g->mismatch;
     struct sender_info info;
-    if (!g->config.home || !sender_info_of_message(g, message, &info) || !*info.address || info.label.flags & LABEL_MESH) return;
+    if (!sender_info_of_message(g, message, &info) || !info.is_supported || !*info.address || info.label.flags & LABEL_MESH) return;
     note_mismatch(g, sender, frame, &info);
     if (info.process.flags & SENDER_UNFIT) {
         if (has_other_options(g) && f->culprit == sender.incarnation && g->config.self.incarnation < sender.incarnation)
@@ -119,17 +104,16 @@ void mismatch_frame(struct gossip *g, struct replica_id sender, struct bytes fra
         become(g, UNFIT_NOT);
     }
     f->knocked_us = f->turned_away_us = 0; /* the mismatch explains the silence */
-    if (info.process.is_known && info.asks & ASKS_ANSWER) calls_make(g, info.address, &(struct notice){0});
+    if (info.asks & ASKS_ANSWER) calls_make(g, info.address, &(struct notice){0});
 }
 
 /* ---------------------------------------------------------------------- keys */
 
 void mismatch_undecryptable(struct gossip *g, struct bytes frame) {
-    if (!g->config.home) return;
     bool is_ours = frame_has_tag(&g->config.keys, frame);
     if (is_ours) g->mismatch.locked_us = g->now.mono_us;
     if (!is_time_to_note(g, &g->mismatch.noted_frames_us)) return;
-    const char *besides = is_ours ? "" : shards_of(g, frame) ? ", and other shards" : ", and another cluster-name";
+    const char *besides = is_ours ? "" : ", and another cluster-name or other shards";
     gossip_note(g, "cannot decrypt incoming gossip: its sender has another cluster-key-file%s", besides);
 }
 
@@ -147,8 +131,7 @@ static void on_turned_away(struct gossip *g, int link) {
     struct mismatch *f = &g->mismatch;
     if (is_time_to_note(g, &f->noted_link_us))
         gossip_note(g,
-                    "%s rejects the connections of this node: it has another cluster-key-file, or asks its clients to log in and has none "
-                    "(or it runs release 0.1.0, which does so for another name or shard count as well)",
+                    "%s rejects the connections of this node: it has another cluster-key-file, or asks its clients to log in and has none",
                     g->links.member[link] ? g->links.member[link]->address : g->links.join[link]->address);
     if (f->accepted || has_other_options(g) || f->unfit == UNFIT_KEY) return;
     if (suspects_key(g) && since_ms(g, f->turned_away_us) >= DROPPED_MS_LEAST) {
@@ -162,7 +145,7 @@ static void on_turned_away(struct gossip *g, int link) {
 void mismatch_link(struct gossip *g, int link, bool up) {
     struct mismatch *f = &g->mismatch;
     int64_t lasted_ms = since_ms(g, g->links.up_us[link]), dropped_us = f->dropped_us[link];
-    if (!g->config.home || g->config.is_mesh) return; /* nodes without a group never answer in the mesh */
+    if (g->config.is_mesh) return; /* nodes without a group never answer in the mesh */
     f->dropped_us[link] =
         !up && is_unanswered(g, link) && lasted_ms >= DROPPED_MS_LEAST && lasted_ms <= DROPPED_MS_MOST ? g->now.mono_us : 0;
     if (!up) return;
@@ -274,7 +257,7 @@ static void compare(struct gossip *g, struct member *m, uint32_t at, const struc
 
 void settings_compare(struct gossip *g, struct member *m, const struct sender_info *info) {
     for (uint32_t i = 0; i < g->settings.count; i++)
-        for (uint32_t k = 0; k < info->setting_count && info->process.is_known; k++)
+        for (uint32_t k = 0; k < info->setting_count; k++)
             if (strcmp(g->settings.at[i].name, info->settings[k].name) == 0) compare(g, m, i, &info->settings[k]);
 }
 

@@ -87,7 +87,7 @@ void relay_tick(struct gossip *g) {
         r->relayed = r->target && !another_relays_to(g, r->name);
         g->relay.active = g->relay.active || r->relayed;
     }
-    bool hashes = g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS;
+    bool hashes = g->relay.region_count;
     for (uint32_t s = 0; hashes != g->relay.hashes_patches && s < g->config.shard_count; s++) shard_hash_patches(g->config.shards[s], hashes);
     g->relay.hashes_patches = hashes;
     if (!g->relay.active) g->relay.bundle.len = 0;
@@ -148,25 +148,10 @@ static uint32_t find_targets(struct gossip *g, struct member **targets) {
     return count;
 }
 
-static void write_bundle(struct wire_writer *w, struct gossip *g) {
-    struct buf packed = {0};
-    struct buf *parts = &g->relay.bundle;
-    compress_bytes(buf_bytes(parts), &packed);
-    bundle_write(g, w, parts->len, buf_bytes(&packed));
-    buf_fini(&packed);
-}
-
 static void send_bundle(struct gossip *g) {
     struct member *targets[REGIONS_MAX];
-    struct wire_writer w;
     uint32_t count = find_targets(g, targets);
-    if (gossip_level(g) >= LEVEL_FAR_LINKS) {
-        bundles_send(g, targets, count, buf_bytes(&g->relay.bundle));
-    } else if (count) {
-        write_bundle(&w, g);
-        transfer_send_some(g, targets, count, &w);
-        g->stats.bundles_sent += count;
-    }
+    bundles_send(g, targets, count, buf_bytes(&g->relay.bundle));
     buf_empty(&g->relay.bundle, KEPT_BYTES);
     g->relay.due_us = 0;
     g->relay.has_long_patches = false;

@@ -33,7 +33,7 @@ unsigned frame_version(struct bytes frame) { return frame.data[VERSION_AT]; }
 
 enum status frame_open(const struct keyring *ring, struct bytes frame, struct buf *out) {
     if (!is_frame(frame)) return STATUS_ERR_MALFORMED;
-    if (frame_version(frame) < seal_version(LEVEL_FIRST) || frame_version(frame) > seal_version(LEVEL_HIGHEST)) return STATUS_ERR_VERSION;
+    if (frame_version(frame) < SEAL_VERSION_OLDEST || frame_version(frame) > SEAL_VERSION) return STATUS_ERR_VERSION;
     return frame_open_any(ring, frame, out);
 }
 

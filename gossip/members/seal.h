@@ -7,7 +7,7 @@
  * unknown key. The header is authenticated, too. A nonce must not repeat under a key, so it is made of 16 random bytes of this process
  * and a counter.
  *
- * `version` is one more than the sender's format level; c0ae976 sent version 1. All versions have this layout, so a node can tell a member that
+ * `version` is one more than the sender's format level. All versions have this layout, so a node can tell a member that
  * it cannot speak with from a stranger.
  *
  * Threads: a sealer belongs to one thread. */
@@ -17,7 +17,7 @@
 #include "core/bytes.h"
 #include "core/keyring.h"
 #include "core/status.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 
 #define SEAL_OVERHEAD_BYTES (4 + 1 + 8 + 24 + 16)
 
@@ -25,8 +25,8 @@ struct sealer {
     uint8_t prefix[16];
     uint64_t count;
 };
-static inline unsigned seal_version(unsigned level) { return level + 1; }
-static inline unsigned seal_level(unsigned version) { return version - 1; }
+/* A node of 0.5.0 sends a lower version until it has heard a node of this level. */
+enum { SEAL_VERSION = FORMAT_LEVEL + 1, SEAL_VERSION_OLDEST = FORMAT_LEVEL_OLDEST + 1 };
 /* Appends the frame. */
 void frame_seal(const struct keyring *ring, struct sealer *sealer, unsigned version, struct bytes plain, struct buf *out);
 /* Appends the decrypted bytes. On ERR_MALFORMED, ERR_VERSION, ERR_CLUSTER and ERR_KEY, `out` does not change. */

@@ -11,7 +11,7 @@
 #define RUNNING_MS_MAX (UINT64_C(1) << 42)
 #define TIE_MS 250
 #define CALL_BEATS 3
-/* These are sent last among the options, where older releases skip them. */
+/* These are sent as if they were options. */
 #define STORE_SETTING "store-hash"
 #define VERSION_SETTING "version"
 #define KEYS_SETTING "cluster-keys"
@@ -47,7 +47,6 @@ static void write_setting(struct wire_writer *w, const char *name, const char *v
 
 void sender_info_write(struct gossip *g, struct wire_writer *w, const struct notice *notice) {
     int64_t running_us = g->now.mono_us - duplicate_started_us(g);
-    if (!g->config.home) return;
     wire_u64(w, SECTION_SENDER);
     wire_u64(w, running_us > 0 ? (uint64_t)running_us / MS : 0);
     wire_u64(w, g->config.home);
@@ -85,7 +84,7 @@ static void read_settings(struct wire_reader *r, struct sender_info *out) {
         sender_info_text(wire_read_bytes(r), s.value, sizeof s.value);
         s.hash = wire_read_u64(r);
         if (strcmp(s.name, STORE_SETTING) == 0) {
-            out->tells_store = true;
+            out->is_supported = true;
             out->store = s.hash;
         } else if (strcmp(s.name, VERSION_SETTING) == 0) {
             snprintf(out->process.version, sizeof out->process.version, "%.15s", s.value);
@@ -114,7 +113,7 @@ void sender_info_read(const struct gossip *g, struct wire_reader *r, struct send
     out->process.is_known = !r->bad;
 }
 
-/* Reads a record up to its epoch, the part that all releases share. */
+/* Reads a record up to its epoch, the part that all releases share, so that a refusal can name the node. */
 static void read_record_head(struct wire_reader *r, struct sender_info *out) {
     (void)wire_read_dot(r);
     struct bytes place = wire_read_bytes(r);
@@ -166,12 +165,12 @@ bool sender_info_of_message(const struct gossip *g, struct bytes message, struct
 
 /* --------------------------------------------------------------------- calls */
 
-/* Release 0.1.0 reads no notice, but it stops serving when it is refused. A notice has no record, so that it adds no member. */
+/* A notice has no record, so that it adds no member. */
 void sender_info_send(struct gossip *g, int link, const struct notice *notice) {
     struct wire_writer w;
     assert(link >= 0);
     message_begin(g, &w, MESSAGE_MEMBERS);
-    wire_u64(&w, levels_asks(g) | (notice->kind == NOTICE_YIELD ? ASKS_REFUSES : 0U));
+    wire_u64(&w, ASKS_OWN_LEVEL | (notice->kind == NOTICE_YIELD ? ASKS_REFUSES : 0U));
     wire_u64(&w, 0);
     wire_u64(&w, 0);
     wire_u64(&w, !notice->kind);

@@ -26,7 +26,7 @@ struct setting {
 
 /* The part of a sender info that is kept for each member. */
 struct process {
-    bool is_known;      /* the member has sent a sender info; older releases send none */
+    bool is_known;      /* the member has sent a sender info */
     int64_t started_us; /* by this node's monotonic clock */
     uint64_t home;      /* see gossip_config.home */
     uint64_t flags;
@@ -42,8 +42,8 @@ struct sender_info {
     char cluster[SENDER_TEXT_MAX];
     struct setting settings[GOSSIP_SETTINGS_MAX];
     uint32_t setting_count;
-    bool tells_store;
-    uint64_t store; /* see gossip_config.store */
+    bool is_supported; /* the sender runs release 0.5.0 or later, which tell their store */
+    uint64_t store;    /* see gossip_config.store */
     struct notice notice;
     struct label label;
 };

@@ -30,15 +30,13 @@
 #define PROBES_MAX 6u   /* absent members that are dialled at the same time */
 _Static_assert(MEMBERS_MAX + GOSSIP_JOINS_MAX + PROBES_MAX <= GOSSIP_LINKS, "a link for each");
 
-/* The field `asks` of MEMBERS. ANSWER: the receiver shall send its own table. REFUSES: the receiver has no place in the cluster. Higher bits
- * belong to levels.c. */
-enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2 };
+/* The field `asks` of MEMBERS. ANSWER: the receiver shall send its own table. REFUSES: the receiver has no place in the cluster. Bits 8 to 15
+ * have the sender's highest format level. */
+enum { ASKS_ANSWER = 1, ASKS_REFUSES = 2, ASKS_LEVEL_AT = 8, ASKS_OWN_LEVEL = FORMAT_LEVEL << ASKS_LEVEL_AT };
+static inline unsigned asks_level(uint64_t asks) { return (uint8_t)(asks >> ASKS_LEVEL_AT); }
 
-/* Sections at the end of a table of members, where b70f733 does not look. Each begins with its number, and may be missing. */
+/* Sections at the end of a table of members. Each begins with its number, and may be missing. Only stored tables have SECTION_UNFOUNDED. */
 enum section { SECTION_SENDER = 0x637264, SECTION_PLACES = 0x706c63, SECTION_UNFOUNDED = 0x6e6577, SECTION_GROUP = 0x677270, SECTION_UNSYNCED = 0x756e73 };
-
-/* Whether a node takes its cluster for a new one (levels.c). */
-enum origin { ORIGIN_UNKNOWN, ORIGIN_WAITING, ORIGIN_NEW };
 
 /* A message that waits to be sent. The outboxes of several members share it. */
 struct parcel {
@@ -90,7 +88,7 @@ enum way { DIRECT, BROADCAST, RELAYED, WAYS };
 #define WINDOW_FRAMES 256u     /* of a node, that a peer has not confirmed */
 #define MESSAGE_FRAMES_MAX 32u /* of one message to all */
 
-/* How a node deals with other regions. Its digests tell that, from format level 3 on. */
+/* How a node deals with other regions. Its digests tell that. */
 struct far_state {
     bool declines_values; /* it is full, and a larger member has the data. So it wants only the large values that its clients use */
     bool fills;           /* it has room, and fetches all values that it lacks */
@@ -130,10 +128,7 @@ struct member {
     uint32_t vain_dials; /* in a row, while it was heard in another region */
     int64_t unlinked_us; /* since when it does not answer directly; 0: it does (links.c) */
     bool logged_indirect;
-    struct {
-        unsigned highest; /* the highest format level that it knows; 0: it has not told this node */
-        enum origin origin;
-    } levels;
+    unsigned level_highest; /* the highest format level that it knows; 0: it has not told this node */
     int64_t changed_us; /* when it was last found, or last left or was declared gone; others are told for a while */
     int64_t beat_us;    /* when it last sent its heartbeat itself; 0: not while it is present */
     int64_t ack_us;     /* how long its last answer took */
@@ -208,23 +203,6 @@ struct cluster_time {
     bool noted_hiding;
 };
 
-/* The format level (levels.c). */
-struct levels {
-    _Atomic unsigned now;
-    _Atomic bool may_rise; /* see gossip_level_may_rise */
-    enum origin origin;
-    enum origin mesh_origin; /* these two are of the mesh's last outlook (levels.h) */
-    bool mesh_may_upgrade;
-    uint64_t started_ms; /* by this node's wall clock, as epochs are */
-    bool is_newborn;     /* all that it has was written by this release, before it had met any node */
-    uint64_t starts;     /* earlier ones, of such a node */
-    bool met_older;      /* it has heard a release that knows only the first level, or none */
-    bool founded;        /* it has the level because the cluster seemed new, and no operator has confirmed that */
-    bool hinted, noted_silent;
-    int64_t upgradable_us; /* since when all members know a higher level; 0: they do not */
-    int64_t noted_apart_us, ask_us, next_us;
-};
-
 /* Nodes that this one cannot speak with (foreign.c). */
 #define FOREIGNERS_MAX 8u
 struct foreign {
@@ -238,10 +216,6 @@ struct foreign {
     bool any;
     enum unfit unfit; /* why this node is stranded, by whichever cause, */
     bool stranded;    /* and whether */
-    struct join knocker; /* the link to a node that is told that it is refused, */
-    uint64_t token;      /* the token of its join message, */
-    unsigned level;      /* and the highest level that it knows */
-    int64_t hangup_us;
 };
 
 /* The events of a member that the rooms above hear of. */
@@ -297,6 +271,8 @@ struct gossip {
         uint32_t next_absent; /* tables tell of a few absent members at a time, from this one on */
         struct member_place place;
         struct far_state far_state;
+        uint64_t started_ms;        /* by this node's wall clock, as epochs are */
+        atomic_bool awaits_cluster; /* see gossip_awaits_cluster */
     } own; /* this node as a member (members.c) */
     struct {
         struct member *member[GOSSIP_LINKS]; /* whose link this is; NULL: no member's */
@@ -337,7 +313,6 @@ struct gossip {
         struct buf plain;   /* a bundle that has arrived */
     } relay;
 
-    struct levels levels;
     struct foreign foreign;
     struct calls calls;
     struct own_duplicate duplicate;
@@ -381,7 +356,6 @@ void transfer_send(struct gossip *g, struct member *m, struct wire_writer *messa
 /* Sends it to every peer with a connection, at once. The message has at most MESSAGE_FRAMES_MAX frames. */
 void transfer_broadcast(struct gossip *g, struct wire_writer *message);
 void transfer_send_link(struct gossip *g, int link, struct wire_writer *message);
-void transfer_send_link_as(struct gossip *g, int link, struct wire_writer *message, unsigned version); /* in a frame of this version */
 void transfer_flush(struct gossip *g, struct member *m); /* sends what waits, as far as the link has room */
 int64_t transfers_tick(struct gossip *g); /* goes on with long messages; returns when to call it again */
 void transfer_forget(struct gossip *g, struct member *m); /* drops all messages to and from the member */
@@ -422,25 +396,10 @@ message_reader bundle_read;
 /* The neighbour that pulls what the region lacks from other regions. NULL: this node does. */
 const struct member *first_near(const struct gossip *g);
 
-/* levels.c: the format level. */
-void levels_start(struct gossip *g);
-/* Returns when to call again. `has_old_data`: this node has writes of a process that is no member; it counts only if levels_ask_data. */
-int64_t levels_tick(struct gossip *g, bool has_old_data);
-void levels_save(const struct gossip *g, struct wire_writer *w); /* the end of the table that is saved, */
-void levels_recover(struct gossip *g, struct wire_reader *r, bool is_own);    /* and of the one that came with the data of the disk */
-bool levels_ask_data(const struct gossip *g);
-uint64_t levels_asks(const struct gossip *g); /* this node's bits of the field `asks` */
-bool levels_are_announced(uint64_t asks);          /* false for releases before format levels */
-unsigned levels_highest_of(uint64_t asks);
-void levels_read(struct gossip *g, struct member *from, uint64_t asks);
-/* A frame of a higher level has come; `from` is NULL if its sender is no member. False: this node keeps its level, so drop the frame. */
-bool levels_follow(struct gossip *g, const struct member *from, unsigned level) MUST_CHECK;
-bool levels_are_awaited(const struct gossip *g); /* this node has joined a cluster that is about to be founded */
-
 /* foreign.c: nodes that this one cannot speak with. `message` is empty if the frame has only a part of one. */
 void foreign_frame(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message); /* its version is not read here */
-/* A frame of a lower level has come. False: its sender may not know this node's level, so drop the frame. */
-bool foreign_admits(struct gossip *g, struct replica_id sender, struct bytes message) MUST_CHECK;
+/* False: the sender runs a release before 0.5.0, so drop its frame. */
+bool foreign_admits(struct gossip *g, struct replica_id sender, unsigned version, struct bytes message) MUST_CHECK;
 void foreign_refuses(struct gossip *g, struct replica_id sender, unsigned level); /* a node of a level that this one does not know */
 bool foreign_strands(const struct gossip *g, struct buf *why); /* see gossip_is_stranded */
 bool foreign_is_heard(const struct gossip *g);
@@ -464,7 +423,6 @@ void absent_tick(struct gossip *g); /* called at every heartbeat */
 struct member *member_find(struct gossip *g, struct replica_id id); /* only if it is present */
 int members_dial(struct gossip *g, const char *address, bool broadcasts); /* returns the link; -1: there is none */
 void members_write_join(struct gossip *g, struct wire_writer *w, uint64_t token); /* begins a table that asks for an answer with this token */
-void members_write_probe(struct gossip *g, struct wire_writer *w);                /* the same in the form of release c0ae976 */
 void members_write_own(struct gossip *g, struct wire_writer *w);                  /* this node's record */
 void member_dial(struct gossip *g, struct member *m);
 void member_hangup(struct gossip *g, struct member *m);
@@ -500,7 +458,7 @@ bool members_still_fit(struct gossip *g, struct bytes table); /* this node saved
 void members_start(struct gossip *g);
 bool members_miss(const struct gossip *g); /* a present member was not heard for some heartbeats */
 bool members_have_majority(const struct gossip *g); /* more than half of them are not down */
-void members_give_up(struct gossip *g, struct member *m);      /* declares it gone, with a grace period if the format level has them */
+void members_give_up(struct gossip *g, struct member *m);      /* declares it gone, with a grace period */
 void members_declare_gone(struct gossip *g, struct member *m); /* without one */
 #define DECLARED_GONE "the cluster has declared this node gone"
 void members_start_over(struct gossip *g, const char *why); /* this node drops its data, and goes on as a new replica */

@@ -45,10 +45,7 @@ void parcel_put_range(const struct parcel *parcel, size_t at, size_t end, struct
     if (border < end) buf_put(out, parcel->body.data + (border - head), end - border);
 }
 
-/* From format level 3 on, a relay forwards each message as one part, since it may have to leave out large values. `header` is of any of
- * its parts. */
-static bool relays_parts(const struct gossip *g) { return gossip_level(g) < LEVEL_FAR_LINKS; }
-
+/* A relay forwards each message as one part, since it may have to leave out large values. `header` is of any of its parts. */
 static void relay_message(struct gossip *g, const uint8_t *header, struct bytes front, struct bytes rest) {
     struct buf *out = relay_take(g, PART_HEADER + front.len + rest.len);
     if (!out) return;
@@ -73,20 +70,15 @@ static void write_header(struct gossip *g, const struct parcel *parcel, uint32_t
 }
 
 /* Replaces `frame` by a part of the message. */
-static void seal_part_as(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, unsigned version, struct buf *frame) {
+static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
     uint8_t header[PART_HEADER];
     size_t at = (size_t)index * PART_BYTES, len = index + 1 == parcel_parts(parcel) ? parcel_len(parcel) - at : PART_BYTES;
     write_header(g, parcel, index, len, audience, header);
     g->transfer.plain.len = frame->len = 0;
     buf_put(&g->transfer.plain, header, sizeof header);
     parcel_put_range(parcel, at, at + len, &g->transfer.plain);
-    frame_seal(&g->config.keys, &g->transfer.sealer, version, buf_bytes(&g->transfer.plain), frame);
-    if (audience == TO_ALL && relays_parts(g)) relay_part(g, buf_bytes(&g->transfer.plain));
-    else if (audience == TO_ALL && !index) relay_message(g, header, buf_bytes(&parcel->head), buf_bytes(&parcel->body));
-}
-
-static void seal_part(struct gossip *g, const struct parcel *parcel, uint32_t index, enum audience audience, struct buf *frame) {
-    seal_part_as(g, parcel, index, audience, seal_version(gossip_level(g)), frame);
+    frame_seal(&g->config.keys, &g->transfer.sealer, SEAL_VERSION, buf_bytes(&g->transfer.plain), frame);
+    if (audience == TO_ALL && !index) relay_message(g, header, buf_bytes(&parcel->head), buf_bytes(&parcel->body));
 }
 
 void parcel_release(struct parcel *parcel) {
@@ -206,7 +198,7 @@ void transfer_send_some(struct gossip *g, struct member *const *members, uint32_
 /* A node that is alone in its region encrypts no long message for neighbours. True: the message is dealt with. */
 static bool only_relay(struct gossip *g, const struct parcel *parcel, enum audience audience) {
     uint8_t header[PART_HEADER];
-    if (parcel_len(parcel) < LARGE_VALUE_BYTES || !g->relay.active || relays_parts(g) || has_neighbours(g)) return false;
+    if (parcel_len(parcel) < LARGE_VALUE_BYTES || !g->relay.active || has_neighbours(g)) return false;
     write_header(g, parcel, 0, 0, audience, header);
     if (audience == TO_ALL) relay_message(g, header, buf_bytes(&parcel->head), buf_bytes(&parcel->body));
     return true;
@@ -232,14 +224,10 @@ void transfer_spread(struct gossip *g, struct wire_writer *message) { broadcast(
 
 /* Sends a join message, to a node that may not be a member yet. Only its first frame is sent. It is repeated if no answer comes. */
 void transfer_send_link(struct gossip *g, int link, struct wire_writer *message) {
-    transfer_send_link_as(g, link, message, seal_version(gossip_level(g)));
-}
-
-void transfer_send_link_as(struct gossip *g, int link, struct wire_writer *message, unsigned version) {
     struct parcel *parcel = parcel_of(g, message);
     struct buf frame = {0};
     if (!parcel) return;
-    seal_part_as(g, parcel, 0, TO_ONE, version, &frame);
+    seal_part(g, parcel, 0, TO_ONE, &frame);
     (void)send_frame(g, link, buf_bytes(&frame));
     buf_fini(&frame);
     parcel_release(parcel);
@@ -376,7 +364,7 @@ static void hear(struct gossip *g, struct member *from, const struct part *part)
     uint64_t *newest = &from->transfer.newest[part->way];
     uint32_t *newest_index = &from->transfer.newest_index[part->way];
     bool is_new = part->way == BROADCAST && window_heard(g, from, part->broadcast, part->bytes.len);
-    if (is_new && is_for_relay(from, part) && (part->count == 1 || relays_parts(g)))
+    if (is_new && is_for_relay(from, part) && part->count == 1)
         relay_part(g, bytes_of(part->bytes.data - PART_HEADER, part->bytes.len + PART_HEADER));
     if (part->number < *newest || (part->number == *newest && part->index <= *newest_index)) return;
     *newest = part->number;
@@ -405,7 +393,7 @@ static void take_part(struct gossip *g, struct replica_id sender, const struct p
         in->message = (struct buf){0};
         g->transfer.inbox_bytes -= whole.len;
         *in = (struct inbox){.number = part->number};
-        if (is_for_relay(from, part) && !relays_parts(g)) relay_message(g, part->bytes.data - PART_HEADER, buf_bytes(&whole), (struct bytes){0});
+        if (is_for_relay(from, part)) relay_message(g, part->bytes.data - PART_HEADER, buf_bytes(&whole), (struct bytes){0});
         transfer_take(g, buf_bytes(&whole), sender);
         buf_fini(&whole);
     }
@@ -446,13 +434,7 @@ static void count_frame(struct gossip *g, struct bytes frame) {
 
 static struct bytes whole_message(const struct part *part) { return part->count == 1 ? part->bytes : (struct bytes){0}; }
 
-/* False: the frame is of another format level, and must not be read. */
-static bool is_admitted(struct gossip *g, unsigned level, struct replica_id sender, const struct part *part) {
-    if (level > gossip_level(g)) return levels_follow(g, member_known(g, sender), level);
-    return level == gossip_level(g) || foreign_admits(g, sender, whole_message(part));
-}
-
-/* False: the frame may be of another group. Not even its format level or its replicas may be taken. */
+/* False: the frame may be of another group. Not even its replicas may be taken. */
 static bool is_of_group(struct gossip *g, struct replica_id sender, const struct part *part) {
     struct sender_info info;
     if (!groups_suspect(g, sender)) return true;
@@ -490,7 +472,7 @@ void transfer_frame(struct gossip *g, struct bytes frame) {
     if (status == STATUS_ERR_CLUSTER || status == STATUS_ERR_KEY) take_misfit(g, frame, status);
     if (status != STATUS_OK)
         count_refused(g, status);
-    else if (is_of_group(g, sender, &part) && is_admitted(g, seal_level(frame_version(frame)), sender, &part))
+    else if (foreign_admits(g, sender, frame_version(frame), whole_message(&part)) && is_of_group(g, sender, &part))
         take_part(g, sender, &part);
 }
 
@@ -508,7 +490,7 @@ bool transfer_urgent(struct gossip *g, struct bytes frame) {
     struct part part;
     struct message m;
     if (open_part(g, frame, &sender, &part) != STATUS_OK || part.count != 1) return false;
-    if (frame_version(frame) != seal_version(gossip_level(g)) || groups_suspect(g, sender)) return false;
+    if (groups_suspect(g, sender)) return false;
     if (message_open(g, &m, part.bytes, sender) != STATUS_OK) return false;
     bool urgent = m.kind < MESSAGE_KINDS && g->kinds[m.kind].flags & KIND_URGENT;
     bool taken = urgent && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */

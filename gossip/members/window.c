@@ -29,16 +29,14 @@ uint64_t window_number(struct gossip *g, size_t len) {
     return g->broadcasts.count;
 }
 
-/* Half of the transport's queue, since a whole message may follow. Earlier releases confirm only each half of WINDOW_BYTES. */
-static uint64_t window_bytes_max(const struct gossip *g, const struct member *m) {
-    return m->levels.highest < LEVEL_FAR_LINKS ? WINDOW_BYTES : queues_limit(g->config.queues, QUEUE_BROADCASTS, 2 * WINDOW_BYTES) / 2;
-}
+/* Half of the transport's queue, since a whole message may follow. */
+static uint64_t window_bytes_max(const struct gossip *g) { return queues_limit(g->config.queues, QUEUE_BROADCASTS, 2 * WINDOW_BYTES) / 2; }
 
 /* How full the window is for this peer: 0 is empty, 1 or more is full. */
 static double fill_of(const struct gossip *g, const struct member *m) {
     uint64_t frames = g->broadcasts.count - m->window.taken;
     if (frames >= WINDOW_FRAMES) return 1;
-    double by_bytes = (double)(bytes_upto(g, g->broadcasts.count) - bytes_upto(g, m->window.taken)) / (double)window_bytes_max(g, m);
+    double by_bytes = (double)(bytes_upto(g, g->broadcasts.count) - bytes_upto(g, m->window.taken)) / (double)window_bytes_max(g);
     double by_frames = (double)frames / (WINDOW_FRAMES - MESSAGE_FRAMES_MAX);
     return by_bytes > by_frames ? by_bytes : by_frames;
 }

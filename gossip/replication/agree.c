@@ -17,10 +17,10 @@
 #include "gossip/replication/replication.h"
 
 /* MISSES_MEMBERS: the sender has not heard all members, and others shall send it their tables. LACKS_VALUES: of some writes that it has applied, it
- * never got the values (elsewhere.c). HAS_TIME, from level 2 on: the cluster's time follows, as the sender knows it (expired.c).
- * HAS_PASS, likewise: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c.
+ * never got the values (elsewhere.c). HAS_TIME: the cluster's time follows (expired.c); only 0.5.0 at format level 1 omits it.
+ * HAS_PASS: it has asked for the values that it lacks, and the number of that pass follows. HAS_HISTORY: the checksum of history.c.
  * The next three are the sender's `struct far_state`. HAS_LOGGED: see logged.h.
- * MAY_WAIT, with regions at level 3: no WAIT depends on the answer. */
+ * MAY_WAIT, with regions: no WAIT depends on the answer. */
 enum { WANTS_ANSWER = 1, WANTS_ALL = 2, IS_ANSWER = 4, NOT_DURABLE = 8, IS_STORED = 16, MISSES_MEMBERS = 32, LACKS_VALUES = 64, HAS_TIME = 128,
        HAS_PASS = 256, HAS_HISTORY = 512, DECLINES_VALUES = 1024, FILLS = 2048, CATCHES_UP = 4096, HAS_LOGGED = 8192,
        MAY_WAIT = 16384, DIGEST_FLAGS = 32767 };
@@ -125,9 +125,9 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     if (!applied_is_durable(g)) flags |= NOT_DURABLE;
     if (members_miss(g)) flags |= MISSES_MEMBERS;
     if (lacks_values(g)) flags |= LACKS_VALUES;
-    if (shard_level(g->config.shards[0]) >= LEVEL_TIME_IN_DIGESTS) flags |= HAS_TIME;
-    if (gossip_level(g) >= LEVEL_FAR_GHOSTS && g->relay.region_count) flags |= far_state_flags(&g->own.far_state);
-    uint64_t pass = flags & HAS_TIME && flags & LACKS_VALUES ? values_pass(g) : 0;
+    flags |= HAS_TIME;
+    if (g->relay.region_count) flags |= far_state_flags(&g->own.far_state);
+    uint64_t pass = flags & LACKS_VALUES ? values_pass(g) : 0;
     if (pass) flags |= HAS_PASS;
     uint64_t history = history_sum(g);
     if (history) flags |= HAS_HISTORY;
@@ -135,7 +135,7 @@ static void write_digest(struct gossip *g, struct wire_writer *w, enum extent ex
     message_begin(g, w, MESSAGE_DIGEST);
     wire_u64(w, g->own.heartbeat);
     wire_u64(w, flags);
-    if (flags & HAS_TIME) wire_u64(w, (uint64_t)g->now.wall_ms);
+    wire_u64(w, (uint64_t)g->now.wall_ms);
     if (pass) wire_u64(w, pass);
     if (history) wire_u64(w, history);
     if (flags & HAS_LOGGED) logged_write(g, w);
@@ -242,7 +242,7 @@ static void ask_for_lost(struct gossip *g, struct member *m) {
 }
 
 static uint64_t take_question(struct gossip *g) {
-    bool may_wait = !g->replication->digests.is_awaited && gossip_level(g) >= LEVEL_FAR_LINKS && g->relay.region_count;
+    bool may_wait = !g->replication->digests.is_awaited && g->relay.region_count;
     g->replication->digests.is_awaited = false;
     return WANTS_ANSWER | (may_wait ? MAY_WAIT : 0U);
 }
@@ -260,7 +260,7 @@ int64_t digests_tick(struct gossip *g) {
         m->replication->digests.wants_all = false;
     }
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (takes_digests(g->members[i]) && clocks_ask(g, g->members[i])) digest_ask(g, g->members[i]);
+        if (takes_digests(g->members[i])) clocks_ask(g, g->members[i]);
     return digests_due(g);
 }
 
@@ -401,7 +401,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         accept_vector(g, from, (uint32_t)shard);
         if (is_ahead(g, from, (uint32_t)shard)) (from->near && g->own.joined ? shard_view_awaits : shard_view_behind)(g, (uint32_t)shard, grace_us(g, from));
     }
-    int64_t about_ms = clocks_read_own(g, r, from, flags & IS_ANSWER);
+    int64_t about_ms = clocks_read_own(g, r, from);
     uint64_t taken = wire_read_u64(r);
     relay_read_unreached(r, from);
     points_read(g, r, from, since, flags & HAS_TIME ? (int64_t)time : about_ms);
@@ -417,7 +417,7 @@ void digest_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         from->replication->digests.asked_us = 0;
     }
     if (flags & WANTS_ALL) from->replication->digests.wants_all = true;
-    if (flags & WANTS_ANSWER) owe_answer(&from->replication->digests, flags & MAY_WAIT && member_has_flow(g, from));
+    if (flags & WANTS_ANSWER) owe_answer(&from->replication->digests, flags & MAY_WAIT && member_has_flow(from));
     compare_sums(g, from, vector_sum, root_sum);
     if (flags & IS_STORED && vector_sum == g->replication->digests.vector_sum) all_is_stored(g, from);
     if (g->config.acked) g->config.acked(g->config.arg);

@@ -4,7 +4,7 @@
 
 #include "gossip/gossip.h"
 
-/* Makes all members keep keys that expire from `from_ms` on; 0: none. Below level 3 only this node does. Both calls are thread-safe. */
+/* Makes all members keep keys that expire from `from_ms` on; 0: none. Both calls are thread-safe. */
 void gossip_hold_expired(struct gossip *g, int64_t from_ms);
 bool gossip_expired_are_put_off(const struct gossip *g); /* gossip_hold_expired, on any node, is delaying removals */
 

@@ -1,5 +1,5 @@
 /* Digests say whether a node loads Redis's files, or keeps its clients waiting for a member that does (net/tools/import/files/peers_posix.h).
- * Releases up to 0.2.0 ignore that. Any thread; all functions take the lock of gossip. */
+ * Any thread; all functions take the lock of gossip. */
 #ifndef ANNEAL_GOSSIP_REPLICATION_FILE_LOADS_H
 #define ANNEAL_GOSSIP_REPLICATION_FILE_LOADS_H
 

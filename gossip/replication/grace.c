@@ -72,11 +72,6 @@ static bool revocations_press(const struct gossip *g, unsigned press) {
     return press & g->replication->grace.last_press & PRESS_GIVE_UP && ended > atomic_load(&memory->stuck_bytes);
 }
 
-bool grace_allows_giving_up(struct gossip *g) {
-    const struct mem_total *memory = g->config.memory;
-    return gossip_level(g) >= LEVEL_GRACE || (memory && atomic_load(&memory->ended_bytes) > atomic_load(&memory->stuck_bytes));
-}
-
 /* Returns why the grace period ends, or NULL. Total starts are limited too, since with constant crashes some grace period would always
  * run. */
 static const char *why_over(const struct gossip *g, struct member *m, uint32_t writers, unsigned press) {

@@ -19,8 +19,6 @@ uint32_t gossip_count_in_grace(const struct gossip *g); /* as of the last grace_
 void grace_tick(struct gossip *g, unsigned press); /* call it before grace_stable */
 bool grace_runs(const struct gossip *g);           /* some member is in its grace period */
 int64_t grace_since_ms(const struct gossip *g);    /* the start of the latest grace period, in cluster time; 0: none runs */
-/* Below format level 3 there is no grace period. Full nodes then give up a member only if revocations need the room. */
-bool grace_allows_giving_up(struct gossip *g);
 /* Like shard_stable, but keeps what members in their grace period need. The shard is locked. */
 bool grace_stable(struct gossip *g, struct shard *shard, const struct vclock *stable);
 

@@ -125,7 +125,7 @@ void history_read(struct gossip *g, struct wire_reader *r, struct member *from) 
     }
     uint64_t sum = wire_read_u64(r);
     struct bytes history = wire_read_bytes(r);
-    bool may_read = !r->bad && form == HISTORY_FOLLOWS && gossip_level(g) > LEVEL_FIRST;
+    bool may_read = !r->bad && form == HISTORY_FOLLOWS;
     enum past_relation relation = may_read ? past_read(g->config.replicas, history) : PAST_MALFORMED;
     g->replication->history.misses = 0;
     r->bad = relation == PAST_MALFORMED;

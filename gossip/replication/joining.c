@@ -17,8 +17,6 @@
  *
  * In a group, it also waits until the mesh has joined, and for the members of its group that are up there (members/mesh.c).
  *
- * A node that joins a cluster which is about to be founded waits for that, so that its first writes have the highest format level (levels.c).
- *
  * A node that has room also waits for the values that came as ghosts (fetch/fill.c). Else the next node could be stopped while it has
  * the only copies.
  *
@@ -94,7 +92,7 @@ static void probe_silent(struct gossip *g) {
 
 /* ------------------------------------------------------------------- writes */
 
-/* A member that tells no points has an earlier version, or its digests have not had all that it has. */
+/* A member tells no point until its digests have had all that it has. */
 static bool has_what_it_had(struct gossip *g, const struct member *m) {
     if (vclock_get(&g->replication->points.reached, m->replica)) return true;
     if (m->replication->digests.later > m->replication->digests.number) return false; /* it has told only its latest news */
@@ -161,7 +159,7 @@ static bool has_joined(struct gossip *g) {
     bool heard = false, settled = !members_are_joining(g) && !one_way_awaits_answer(g), lacks = false, sure = false;
     if (g->foreign.stranded) return false;
     if (is_late(g)) return true;
-    if (levels_are_awaited(g) || clocks_are_awaited(g)) return false;
+    if (clocks_are_awaited(g)) return false;
     for (uint32_t i = 0; i < g->known_count; i++) {
         const struct member *m = g->known[i];
         if (!member_counts(m) || m->unidentified || member_status_of(g, m) == MEMBER_DOWN) continue;
@@ -180,23 +178,6 @@ static bool has_joined(struct gossip *g) {
     if (!sure && awaits_lookup(g)) return false;
     return !lacks && ((heard && sure) || (!groups_await_mesh(g) && (settled || has_waited_for_silent(g))));
 }
-
-static bool has_writes_of_others(struct gossip *g) {
-    for (uint32_t s = 0; s < g->config.shard_count; s++) {
-        shard_view_look(g, s);
-        const struct vclock *applied = &g->replication->shards[s].applied;
-        VCLOCK_EACH(e, applied) {
-            if (e->replica == g->config.self_index) continue;
-            struct replica_id id = replicas_id(g->config.replicas, e->replica);
-            const struct member *m = member_known(g, id);
-            if (g->levels.is_newborn && id.node == g->config.self.node) continue;
-            if (!m || !m->levels.highest) return true;
-        }
-    }
-    return false;
-}
-
-int64_t founding_tick(struct gossip *g) { return levels_tick(g, levels_ask_data(g) && has_writes_of_others(g)); }
 
 void joining_begin(struct gossip *g) {
     struct copying *c = &g->replication->copying;
@@ -385,7 +366,11 @@ bool joining_is_over(struct gossip *g) {
     return true;
 }
 
+bool gossip_awaits_cluster(const struct gossip *g) { return atomic_load(&g->own.awaits_cluster); }
+
 void joining_tick(struct gossip *g) {
+    bool is_young = g->now.mono_us - g->own.since_us < g->config.new_cluster_ms * MS;
+    if (!is_young || g->own.recovered || joins_reach(g) == JOINS_OTHER_NODE) atomic_store(&g->own.awaits_cluster, false);
     probe_silent(g);
     joining_is_over(g);
 }

@@ -140,7 +140,6 @@ static void judge_member(struct gossip *g, struct member *m) {
 
 void one_way_tick(struct gossip *g) {
     struct one_way *w = &g->replication->one_way;
-    if (!g->config.home) return;
     judge_self(g);
     if (w->heartbeat == g->own.heartbeat) return;
     w->heartbeat = g->own.heartbeat;

@@ -11,7 +11,7 @@
 
 #define PATIENCE_MS 5 /* plus four round trips; then the request or its answer counts as lost */
 
-enum { JOINED = 1, HOLDS_EXPIRED = 2, SEEKS = 16 }; /* HOLDS_EXPIRED: from level 3 on; a time follows */
+enum { JOINED = 1, HOLDS_EXPIRED = 2, SEEKS = 16 }; /* HOLDS_EXPIRED: a time follows */
 enum { FILE_LOAD_AT = 2, FILE_LOAD_MASK = 3 };      /* further bits of the state: file_loads.h */
 
 struct lack {
@@ -115,21 +115,13 @@ void points_on_resync(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) forget_goal(&g->members[i]->replication->report);
 }
 
-/* Releases up to 0.2.0 take every state but 0 for JOINED, and would rely on a node that has no data yet. */
-static unsigned further_bits(const struct gossip *g) {
-    for (uint32_t i = 0; !g->own.joined && i < g->member_count; i++) {
-        unsigned highest = g->members[i]->levels.highest;
-        if (highest && highest < LEVEL_FILE_LOADS) return 0;
-    }
-    return (unsigned)g->replication->copying.file_load << FILE_LOAD_AT | (joining_seeks(g) ? SEEKS : 0U);
-}
-
 void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
     const struct expired *e = &g->replication->expired;
     int64_t from_ms = e->ticked_from_ms ? e->ticked_from_ms : atomic_load(&e->holds_from_ms);
-    bool holds = from_ms && gossip_level(g) >= LEVEL_FILE_LOADS;
+    bool holds = from_ms != 0;
     wire_u64(w, point);
-    wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U) | further_bits(g));
+    wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U) | (joining_seeks(g) ? SEEKS : 0U) |
+                    (unsigned)g->replication->copying.file_load << FILE_LOAD_AT);
     if (holds) wire_u64(w, (uint64_t)from_ms);
     if (all) wire_vclock(w, &g->replication->points.reached);
 }
@@ -137,8 +129,7 @@ void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point,
 void points_read(struct gossip *g, struct wire_reader *r, struct member *from, uint64_t since, int64_t sent_ms) {
     struct point_report *t = &from->replication->report;
     struct vclock others = {0};
-    uint64_t point = r->at < r->end ? wire_read_u64(r) : 0;
-    uint64_t state = r->at < r->end ? wire_read_u64(r) : JOINED; /* earlier releases send no state */
+    uint64_t point = wire_read_u64(r), state = wire_read_u64(r);
     int64_t holds_from_ms = state & HOLDS_EXPIRED ? (int64_t)wire_read_u64(r) : 0;
     t->joined = state & JOINED;
     t->seeks = state & SEEKS;

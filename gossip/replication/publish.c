@@ -2,7 +2,7 @@
  *
  *   DELTAS := (shard + 1, delta)* 0 [question for a receipt, see receipts.c]
  *   AFTER  := shard vector DELTAS
- *   UNSENT := shard counter       I have written up to here, and made no delta. Other regions pull at once. From format level 3 on
+ *   UNSENT := shard counter       I have written up to here, and made no delta. Other regions pull at once
  *
  * A delta has all writes to a shard since the last delta. A peer that has applied the last one can apply this one. If no peer is
  * connected, no delta is made: peers will see in the next digest what they lack, and pull it. The same happens if a delta is larger
@@ -91,7 +91,7 @@ static void send_after(struct gossip *g, uint32_t index, const struct vclock *ap
 
 static void send_unsent(struct gossip *g, uint32_t index) {
     struct wire_writer w;
-    if (!g->relay.region_count || gossip_level(g) < LEVEL_FAR_GHOSTS) return;
+    if (!g->relay.region_count) return;
     message_begin(g, &w, MESSAGE_UNSENT);
     wire_u64(&w, index);
     wire_u64(&w, shard_own(g->config.shards[index]));
@@ -154,10 +154,8 @@ void shard_view_prefetch(const struct gossip *g, uint32_t index) {
     shard_expect(g->config.shards[index], 0, false);
 }
 
-/* Below format level 3, only their order keeps the messages of PUBLISH behind earlier writes. */
 static bool pass_must_stop(struct gossip *g) {
-    if (window_opens_us(g)) return true;
-    return gossip_level(g) >= LEVEL_MESSAGE_ORDER && g->config.clock.now(g->config.clock.self).mono_us >= g->now.mono_us + PASS_MS * MS;
+    return window_opens_us(g) || g->config.clock.now(g->config.clock.self).mono_us >= g->now.mono_us + PASS_MS * MS;
 }
 
 struct pass {
@@ -185,7 +183,7 @@ static void add_delta(struct pass *p, uint32_t index, enum tie tie) {
     struct wire_writer apart, *w = &p->w;
     bool in_order = shard_has_untagged(shard);
     call_before_send(g, index);
-    if (in_order && tie && gossip_level(g) >= LEVEL_MESSAGE_ORDER) feed_follow_all(shard);
+    if (in_order && tie) feed_follow_all(shard);
     else if (in_order) batch_open(g, w = &apart);
     size_t before = w->body.len;
     uint64_t after = v->published, writes = shard_own(shard) - after;

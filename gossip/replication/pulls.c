@@ -153,7 +153,7 @@ void pull_send(struct gossip *g, uint32_t shard, struct member *m) {
 /* A member answers in order. While its answers to earlier pulls keep coming it is only slow, and asking again would add to its load. */
 static bool is_awaited(struct gossip *g, struct member *m, const struct pull *p) {
     if (g->now.mono_us - p->asked_us < SCANS_AWAITED * (int64_t)p->scan_ms * MS) return true;
-    if (member_has_flow(g, m)) return !flow_is_overdue(g, m, TRAFFIC_ANSWERS, p->asked_us, PULL_TIMEOUT_MS * MS);
+    if (member_has_flow(m)) return !flow_is_overdue(g, m, TRAFFIC_ANSWERS, p->asked_us, PULL_TIMEOUT_MS * MS);
     int64_t since = m->transfer.progress_us > p->asked_us ? m->transfer.progress_us : p->asked_us;
     const struct member_pulls *last = &m->replication->pulls;
     if (last->answered_asked_us <= p->asked_us && last->answered_us > since) since = last->answered_us;
@@ -200,7 +200,7 @@ static bool begin_pull(struct gossip *g, uint32_t s, const struct member *m) {
 
 /* The answers of all running pulls are in memory together. Where shards are few and large, fewer fit into the memory bound. */
 static uint32_t pulls_max(const struct gossip *g, const struct member *m) {
-    uint32_t most = member_has_flow(g, m) ? FAR_PULLS_MAX : PULLS_MAX;
+    uint32_t most = member_has_flow(m) ? FAR_PULLS_MAX : PULLS_MAX;
     bool is_bounded = g->config.queues && atomic_load(&g->config.queues->maxmemory) >= BOUNDED_BYTES_MIN;
     return is_bounded ? (uint32_t)min_u64(most, 2 + most * g->config.shard_count / USUAL_SHARDS) : most;
 }
@@ -371,7 +371,7 @@ static uint64_t value_bytes_for(const struct gossip *g, const struct member *m) 
     uint64_t memory = m->replication->room.spill_memory    ? m->replication->room.spill_memory
                       : maxmemory_of(m) < own_maxmemory(g) ? maxmemory_of(m)
                                                            : 0;
-    return gossip_level(g) > LEVEL_FIRST && memory ? memory / g->config.shard_count / 2 + 1 : 0;
+    return memory ? memory / g->config.shard_count / 2 + 1 : 0;
 }
 
 void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
@@ -380,7 +380,7 @@ void pull_read(struct gossip *g, struct wire_reader *r, struct member *from) {
         struct shard_summary summary;
         if (r->bad || !shard_read_summary(r, &summary)) break;
         summary.value_bytes = value_bytes_for(g, from);
-        summary.large_bytes = member_has_flow(g, from) ? LARGE_VALUE_BYTES : 0;
+        summary.large_bytes = member_has_flow(from) ? LARGE_VALUE_BYTES : 0;
         struct bytes rest = wire_read_bytes(r);
         struct pull_request *request = r->bad ? NULL : request_slot(&from->replication->pulls, s, token);
         if (request) {
@@ -568,13 +568,13 @@ static enum status begin_merge(struct gossip *g, const struct wire_reader *r, ui
     struct shard *shard = g->config.shards[s];
     uint64_t steps = sum_steps(g, shard);
     if (!merge_is_sliced(p->received) && (p->rest.len || p->asked.has_cells)) long_hold_begin(shard, merge_bytes(p->received));
-    if (g->relay.region_count && gossip_level(g) >= LEVEL_FAR_LINKS) shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
+    if (g->relay.region_count) shard_set_prefix_sink(shard, (struct prefix_sink){prefix_keep, g});
     enum status status = merge_begin(p->received, r, g->now.wall_ms);
     shard_set_prefix_sink(shard, (struct prefix_sink){0});
     count_pieces(g, p, 0); /* before the shard counts the pieces, or keys would be evicted for both */
     if (status == STATUS_OK) stable_pulled(g, s, from);
     if (sum_steps(g, shard) != steps && g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, s);
-    if (shard_is_merging(shard)) pull_slices_merge(g, s, &p->received, member_has_flow(g, from));
+    if (shard_is_merging(shard)) pull_slices_merge(g, s, &p->received, member_has_flow(from));
     long_hold_unlock(shard);
     return status;
 }
@@ -596,7 +596,7 @@ static bool read_last_piece(struct gossip *g, struct wire_reader *r, uint32_t s,
     g->stats.answers_received++;
     v->wants_cells = v->wants_everything = false;
     v->refinement = (struct shard_refinement){0};
-    if (!v->slices.merge) pull_merged(g, s, member_has_flow(g, from));
+    if (!v->slices.merge) pull_merged(g, s, member_has_flow(from));
     return true;
 }
 

@@ -1,4 +1,4 @@
-/* Receipts: a peer's fast acknowledgement that it has applied this node's writes, for clients in WAIT. From format level 2 on.
+/* Receipts: a peer's fast acknowledgement that it has applied this node's writes, for clients in WAIT.
  *
  *   the end of DELTAS := (shard + 1)* 0                       which of my writes to these shards have you applied? It may be left out
  *   RECEIPT           := node incarnation (shard + 1, counter)* 0      this many writes of that process
@@ -9,7 +9,7 @@
  * A client that has sent WAIT will probably send it again after its next write. So the next batch asks for a receipt by itself, which is
  * then in flight while the client reads the write's reply. There is at most one such batch for each WAIT.
  *
- * From level 3 on, a receipt also says that the values have come. A shard that has got ghosts answers by HAD instead (holdings.c).
+ * A receipt also says that the values have come. A shard that has got ghosts answers by HAD instead (holdings.c).
  *
  * A receipt counts for WAIT, and for a node that stops. Stability needs the peer's own counters from the same moment, and these are in
  * digests. A lost request or receipt is not repeated: the next digest replaces it. */

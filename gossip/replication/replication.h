@@ -457,6 +457,5 @@ bool joining_is_over(struct gossip *g);
 bool joining_seeks(const struct gossip *g);      /* see point_report.seeks */
 bool joining_is_overdue(const struct gossip *g); /* the configured timeout has passed */
 bool joining_has_writes(const struct gossip *g); /* all awaited writes have arrived, perhaps as ghosts */
-int64_t founding_tick(struct gossip *g);         /* calls levels_tick */
 
 #endif

@@ -73,7 +73,7 @@ static void find_ended(struct gossip *g, struct vclock *out) {
 static uint64_t checksum(struct gossip *g, struct dot step, const struct vclock *ended) {
     struct replicas *replicas = g->config.replicas;
     uint64_t sum = mix(hash_id(replicas_id(replicas, dot_replica(step))), dot_counter(step)) + hash_id(g->config.self);
-    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || g->own.leaving || members_need_resets(g) || grace_runs(g)) return 0;
+    if (!g->own.joined || g->own.leaving || members_need_resets(g) || grace_runs(g)) return 0;
     for (uint32_t i = 0; i < g->member_count; i++) sum += takes_part(g->members[i]) ? hash_id(g->members[i]->id) : 0;
     VCLOCK_EACH(e, ended) {
         if (may_write(g, e->replica) || replica_is_past(replicas, e->replica)) return 0;
@@ -191,7 +191,7 @@ static struct dot next_step(struct gossip *g) {
 static void make_plan(struct gossip *g) {
     struct retire *t = &g->replication->retire;
     assert(!t->ended.count);
-    if (gossip_level(g) == LEVEL_FIRST || !g->own.joined || members_need_resets(g) || grace_runs(g)) return;
+    if (!g->own.joined || members_need_resets(g) || grace_runs(g)) return;
     find_ended(g, &t->ended);
     struct dot last = past_last(g->config.replicas);
     bool ready = is_due(g, t->ended.count + lacks_last_step(g)) && (!last.v || all_have_the_same(g, dot_replica(last)));

@@ -415,7 +415,7 @@ void stable_tick(struct gossip *g) {
         if (member_is_away(g, g->known[i])) g->known[i]->replication->digests.away_us = g->now.mono_us;
     if (press & PRESS_ASK && !atomic_load(&g->paused)) atomic_store(&g->replication->digests.ask_acks, true);
     if (press & PRESS_GIVE_UP && compact_resets(g)) press &= ~(unsigned)PRESS_GIVE_UP;
-    if (press & PRESS_GIVE_UP && !atomic_load(&g->paused) && grace_allows_giving_up(g)) give_up_members(g);
+    if (press & PRESS_GIVE_UP && !atomic_load(&g->paused)) give_up_members(g);
     grace_tick(g, press);
     resync_tick(g);
     for (uint32_t s = 0; s < g->config.shard_count; s++) look_at_store(g, s);

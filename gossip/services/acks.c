@@ -67,7 +67,7 @@ void gossip_request_acks(struct gossip *g) {
 
 /* A node that evicts needs digests, since only these say whether a peer has the values too. Its clients may use WAIT to let it make
  * room. */
-static bool has_receipts(const struct gossip *g) { return gossip_level(g) >= LEVEL_RECEIPTS && own_maxmemory(g) == UINT64_MAX; }
+static bool has_receipts(const struct gossip *g) { return own_maxmemory(g) == UINT64_MAX; }
 
 void gossip_expect_wait(struct gossip *g) {
     if (has_receipts(g)) atomic_store_explicit(&g->replication->receipts.expected, true, memory_order_relaxed);

@@ -30,7 +30,7 @@ static void send_to_members(struct gossip *g, struct wire_writer *w) {
     struct member *to[MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (!g->services->streams.bridge.mesh || bridge_serves(g, g->members[i])) to[count++] = g->members[i];
+        if (!g->services->streams.bridge.mesh || bridge_serves(g->members[i])) to[count++] = g->members[i];
     transfer_send_some(g, to, count, w);
 }
 
@@ -44,7 +44,7 @@ static void send_topic(struct gossip *g, enum announcement_topic topic) {
     struct buf announcement = all->announcements[topic];
     all->announcements[topic] = (struct buf){0};
     pthread_mutex_unlock(&all->lock);
-    if (announcement.len && gossip_level(g) > LEVEL_FIRST && !atomic_load(&g->paused)) {
+    if (announcement.len && !atomic_load(&g->paused)) {
         struct wire_writer w;
         message_begin(g, &w, MESSAGE_ANNOUNCEMENT);
         wire_u64(&w, topic);

@@ -12,7 +12,7 @@
  * The client sees their answer, which is not stored: the write itself will soon come by the usual way. Questions and answers may be lost, so the
  * client waits for a limited time only.
  *
- * From format level 3 on, a key of more than `limit` bytes is sent only by the node that wrote it; 0 is no limit. So a large key crosses between
+ * A key of more than `limit` bytes is sent only by the node that wrote it; 0 is no limit. So a large key crosses between
  * regions once. If all have answered and none has sent it, the first one that has it is asked again, without a limit. */
 #include "gossip/services/services.h"
 
@@ -95,7 +95,7 @@ bool gossip_told_open(struct gossip *g, struct bytes message, struct wire_reader
 
 static void finish_ask(struct gossip *g, struct member *m, struct wire_writer *w, uint64_t limit) {
     wire_u64(w, 0);
-    if (gossip_level(g) >= LEVEL_FAR_LINKS) wire_u64(w, limit);
+    wire_u64(w, limit);
     transfer_send(g, m, w);
 }
 
@@ -178,14 +178,14 @@ void ask_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct wire_reader keys = *r;
     struct wire_writer told, rest;
     while (next_asked(g, r, &key)) continue;
-    bool has_limit = r->at < r->end, any_rest = false;
-    uint64_t limit = has_limit ? wire_read_u64(r) : 0;
+    bool any_rest = false;
+    uint64_t limit = wire_read_u64(r);
     if (r->bad) return;
     message_begin(g, &rest, MESSAGE_TOLD);
     wire_u64(&rest, 0);
     while (next_asked(g, &keys, &key)) {
         bool has = write_told(g, &told, &key);
-        if (!has_limit || (has && (!limit || told.body.len <= limit || is_writer(g, &told)))) {
+        if (has && (!limit || told.body.len <= limit || is_writer(g, &told))) {
             transfer_send(g, from, &told);
             continue;
         }

@@ -352,7 +352,7 @@ static bool any_is_behind(const struct before_stop *p) {
     struct gossip *g = p->g;
     struct vclock applied = {0};
     bool any = false;
-    for (uint32_t s = 0; s < g->config.shard_count && !any && gossip_level(g) > LEVEL_FIRST; s++) {
+    for (uint32_t s = 0; s < g->config.shard_count && !any; s++) {
         copy_applied(g, s, &applied);
         for (uint32_t i = 0; i < g->member_count && !any; i++)
             any = member_answers(g, g->members[i]) && is_behind(p, g->members[i], s, &applied);

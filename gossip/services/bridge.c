@@ -1,7 +1,7 @@
 /* Keeps decided keys working while a cluster becomes its first group, one node after the other.
  *
  * The voters' streams and announcements use the mesh, and a node without a group has none. So the mesh reaches such a node through the
- * gossip of its own group, where the two are members. That node sees nothing new, so it may run an earlier release. */
+ * gossip of its own group, where the two are members. That node sees nothing new. */
 #include "gossip/services/services.h"
 
 static struct bridge *bridge_of(const struct gossip *g) { return &g->services->streams.bridge; }
@@ -11,10 +11,8 @@ void gossip_bridge(struct gossip *mesh, struct gossip *group) {
     bridge_of(group)->mesh = mesh;
 }
 
-/* A member reports its group and its highest level in one table. Messages are written at the level of the mesh. */
-bool bridge_serves(const struct gossip *group, const struct member *m) {
-    return !*m->group && member_counts(m) && m->levels.highest >= gossip_level(bridge_of(group)->mesh);
-}
+/* A member reports its group in its sender info. */
+bool bridge_serves(const struct member *m) { return !*m->group && member_counts(m) && m->process.is_known; }
 
 void bridge_tick(struct gossip *g) {
     struct bridge *b = bridge_of(g);
@@ -22,7 +20,7 @@ void bridge_tick(struct gossip *g) {
     pthread_mutex_lock(&g->services->streams.lock);
     b->count = 0;
     for (uint32_t i = 0; i < g->known_count && b->count < GOSSIP_LINKS; i++)
-        if (bridge_serves(g, g->known[i])) b->nodes[b->count++] = g->known[i]->id.node;
+        if (bridge_serves(g->known[i])) b->nodes[b->count++] = g->known[i]->id.node;
     pthread_mutex_unlock(&g->services->streams.lock);
 }
 

@@ -1,5 +1,5 @@
 /* Each member must send a digest after the first call, and this node must reach its point (tokens.c). Older digests may still be on their
- * way, so the time in a digest decides. Where it cannot, as at level 1 or with clocks that disagree, a pause is used instead. */
+ * way, so the time in a digest decides. Where it cannot, as with clocks that disagree, a pause is used instead. */
 #include "gossip/services/catch_up.h"
 
 #include "gossip/eviction/holdings.h"

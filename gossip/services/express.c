@@ -222,7 +222,7 @@ static void tidy(struct gossip *g) {
     struct express *e = &g->services->express;
     bool any_far = false;
     for (uint32_t i = 0; i < g->known_count && !any_far; i++) any_far = is_far(g->known[i]);
-    atomic_store(&e->is_on, (any_far || g->member_count) && gossip_level(g) >= LEVEL_EXPRESS);
+    atomic_store(&e->is_on, any_far || g->member_count);
     pthread_mutex_lock(&e->lock);
     while (e->own.first < e->near.sent && !is_needed(g, copy_at(&e->own, e->own.first))) mem_free(pop(&e->own));
     atomic_store(&e->has_own, !is_empty(&e->own));
@@ -310,7 +310,7 @@ static void read_taken(const struct gossip *g, struct wire_reader *r, struct exp
 }
 
 void express_read(struct gossip *g, struct wire_reader *r, struct member *from) {
-    if (message_with(r)->bytes.len > WINDOW_BYTES || gossip_level(g) < LEVEL_EXPRESS) r->bad = true;
+    if (message_with(r)->bytes.len > WINDOW_BYTES) r->bad = true;
     switch (r->bad ? 0 : wire_read_u64(r)) {
     case FORM_SENT:
         read_sent(g, r, from);

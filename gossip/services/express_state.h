@@ -21,7 +21,7 @@ struct express_cursor {
 };
 
 struct express {
-    atomic_bool is_on; /* there are other members, and the format level allows copies */
+    atomic_bool is_on; /* there are other members */
     atomic_bool has_own;
     pthread_mutex_t lock; /* guards `own` */
     struct express_queue own, held;

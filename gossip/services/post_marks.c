@@ -32,7 +32,6 @@ static void note_marked(struct gossip *g) {
 /* After skipped marks, the batch names itself, so that all receivers wait for the token. */
 void post_marks_begin_batch(struct gossip *g, struct wire_writer *w) {
     struct buf text = {0};
-    if (gossip_level(g) < LEVEL_MESSAGE_ORDER) return;
     if (atomic_exchange(&g->services->posts.has_skipped_marks, false)) note_marked(g);
     if (!g->services->posts.marked_batch) return;
     pack_number(&text, g->services->posts.marked_batch);

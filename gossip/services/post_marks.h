@@ -1,4 +1,4 @@
-/* Delivers a PUBLISH message only after its client's writes, even if these are paced, pulled or lost on the way. From format level 3 on.
+/* Delivers a PUBLISH message only after its client's writes, even if these are paced, pulled or lost on the way.
  *
  * Two kinds of items travel between the messages (posts.c). Their texts are packed as in core/pack.h:
  *

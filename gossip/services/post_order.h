@@ -24,7 +24,7 @@ bool gossip_may_reach(struct gossip *g, const struct gossip_token *token);
 /* Any thread may call the functions below, with any locks held. */
 /* Peers hold later messages until they have this node's writes to these shards, which are packed numbers. False: the queue is full. */
 bool gossip_post_marks(struct gossip *g, struct bytes shards);
-void gossip_post_tokens(struct gossip *g, struct bytes tokens); /* tokens travel in order with the messages, from format level 3 on */
+void gossip_post_tokens(struct gossip *g, struct bytes tokens); /* tokens travel in order with the messages */
 uint64_t gossip_point(const struct gossip *g);                  /* the point that gossip_token would give */
 
 #endif

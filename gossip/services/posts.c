@@ -86,12 +86,12 @@ static enum status add(struct gossip *g, const struct post *post, enum posted_ki
 enum status gossip_post(struct gossip *g, const struct post *post) { return add(g, post, post->sharded ? POSTED_SHARD_MESSAGE : POSTED_MESSAGE); }
 
 void gossip_post_tokens(struct gossip *g, struct bytes tokens) {
-    if (gossip_level(g) >= LEVEL_MESSAGE_ORDER) add(g, &(struct post){.text = tokens}, POSTED_TOKENS);
+    add(g, &(struct post){.text = tokens}, POSTED_TOKENS);
 }
 
 bool gossip_post_marks(struct gossip *g, struct bytes shards) {
     struct posts *p = &g->services->posts;
-    if (gossip_level(g) >= LEVEL_MESSAGE_ORDER && !atomic_load(&p->unheard)) return add(g, &(struct post){.text = shards}, POSTED_MARKS) == STATUS_OK;
+    if (!atomic_load(&p->unheard)) return add(g, &(struct post){.text = shards}, POSTED_MARKS) == STATUS_OK;
     if (!atomic_load(&p->has_skipped_marks)) atomic_store(&p->has_skipped_marks, true);
     return true;
 }

@@ -64,7 +64,7 @@ struct posts {
     atomic_bool waiting;              /* the queue is not empty */
     uint64_t number;                  /* batches sent so far; guarded by the lock of gossip */
     const struct post_filter *filter; /* may be NULL; guarded by the lock of gossip */
-    atomic_bool has_skipped_marks;    /* marks were skipped while this node was alone, or below format level 3 */
+    atomic_bool has_skipped_marks;    /* marks were skipped while this node was alone */
     /* post_marks.c; guarded by the lock of gossip. */
     uint64_t marked_batch, marked_point; /* for LAST_MARKS */
     struct held_posts *held;

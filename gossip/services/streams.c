@@ -437,7 +437,7 @@ static bool reach(struct gossip *g, struct peer_stream *l, struct member **to) {
     if (!l->heard_us) l->heard_us = g->now.mono_us;
     if (is_loop(g, l)) return true;
     struct member *m = *to = member_of_node(g, l->peer.node);
-    if (!m || !m->present || !m->up || !member_may_write(m) || gossip_level(g) == LEVEL_FIRST) return false;
+    if (!m || !m->present || !m->up || !member_may_write(m)) return false;
     if (!l->peer.incarnation) l->peer = m->id;
     if (!l->pace.least_us) stream_pace_hint(&l->pace, m->ack_us);
     l->pace.crosses_regions = !m->near;

@@ -1,4 +1,4 @@
-/* Peer streams and announcements: messages between nodes that are not about the shards. Both need format level 2, and cost nothing while
+/* Peer streams and announcements: messages between nodes that are not about the shards. Both cost nothing while
  * unused.
  *
  * A **stream** (unrelated to the Redis type) connects two processes, or a process with itself, as TCP would. Its messages have any length,

@@ -40,7 +40,7 @@ void announcements_send(struct gossip *g);
 message_reader announcement_read;
 
 void bridge_tick(struct gossip *g);
-bool bridge_serves(const struct gossip *group, const struct member *m);
+bool bridge_serves(const struct member *m);
 /* These return the group's gossip if `g` is a mesh and voters use the topic or port, else NULL. */
 struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic);
 struct gossip *bridge_for_port(struct gossip *g, enum stream_port port);

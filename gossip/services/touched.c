@@ -139,7 +139,7 @@ uint64_t touched_poll(struct gossip *g, struct touched_poll *p, int64_t mono_us)
     }
     bool asks = mono_us >= p->asks_us && !atomic_load(&g->paused);
     if (asks) p->asks_us = mono_us + REPEAT_MS * MS;
-    for (uint32_t i = 0; i < g->known_count && gossip_level(g) >= LEVEL_BACKUPS; i++) {
+    for (uint32_t i = 0; i < g->known_count; i++) {
         struct member *m = g->known[i];
         if (!member_may_hold(m) || m->unidentified || has_answered(p, m->id)) continue;
         if (p->skips_down && member_status_of(g, m) != MEMBER_UP) continue;

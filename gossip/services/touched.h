@@ -26,7 +26,7 @@ struct touched_poll {
     struct touched_poll *next;
 };
 
-/* Returns the id of a member whose answer is missing, or 0. Poll it until then. Below format level 3, only this node answers. */
+/* Returns the id of a member whose answer is missing, or 0. Poll it until then. */
 uint64_t touched_poll(struct gossip *g, struct touched_poll *p, int64_t mono_us);
 void touched_poll_stop(struct gossip *g, struct touched_poll *p); /* the caller may then read the results, and frees `ranges` */
 

@@ -6,9 +6,9 @@
  *
  * DEL and flushes on other nodes would remove only the first slices. So they leave the key alone, as if they had come before the copy.
  *
- * A key that is deleted in slices has the same expiry from level 3 on, so that no part of it is read or left.
+ * A key that is deleted in slices has the same expiry, so that no part of it is read or left.
  *
- * Only its clock tells this expiry from others. Older nodes would show the parts, so it needs LEVEL_LIFETIMES.
+ * Only its clock tells this expiry from others.
  * Hold the shard's lock for every call. */
 #ifndef ANNEAL_LATTICE_CACHE_FILLING_H
 #define ANNEAL_LATTICE_CACHE_FILLING_H
@@ -17,7 +17,7 @@
 
 #define FILLING_MS 5000 /* how far ahead the expiry is, at most */
 
-/* Call it before the first slice. From level 3 on, peers apply the copy only after all writes that this shard has (replication/resets.h).
+/* Call it before the first slice. Peers apply the copy only after all writes that this shard has (replication/resets.h).
  * One of these may have removed the key's old elements, which would otherwise show among the new ones. */
 void shard_begin_filling(struct shard *shard);
 /* Call it after each slice. The key must be visible. shard_expire ends the filling. */

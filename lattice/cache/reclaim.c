@@ -31,7 +31,7 @@ static void remove_one(struct shard *shard, struct handle *handle, void *now_ms)
 static void hide(struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_peek_hash(shard, key_hash, now_ms);
     struct buf name = {0};
-    if (!key || shard_level(shard) < LEVEL_SLICES) return;
+    if (!key || shard_has_raft_format(shard)) return;
     buf_put_bytes(&name, key_name(key));
     if (cache_of(shard)->watched) watched_pause(shard, true);
     shard_keep_filling(shard, (struct key_ref){buf_bytes(&name), key_hash}, now_ms);

@@ -94,7 +94,7 @@ static bool may_have_parts(const struct shard *shard, const struct key *key, uin
 }
 
 static void remember_delete(struct shard *shard, uint64_t hash, enum delete_kind kind, int64_t before_ms) {
-    if (shard_level(shard) >= LEVEL_MARKED_DELETES)
+    if (!shard_has_raft_format(shard))
         last_deletes_add(shard, hash, dot_make(self_of(shard), shard_own(shard)), delete_word(kind, before_ms));
 }
 
@@ -119,7 +119,7 @@ static int64_t evicted_before_ms(struct shard *shard, const struct key *key, uin
 static void evict(struct shard *shard, struct key *key, uint64_t hash, enum removal_reason reason, enum record_cause if_untimed,
                   int64_t now_ms) {
     enum record_cause cause = CAUSE_NONE;
-    if (shard_level(shard) >= LEVEL_SAFE_EVICTION &&
+    if (!shard_has_raft_format(shard) &&
         (watched_is_observed(shard) || may_have_parts(shard, key, hash))) /* peers choose their keyspace event by the cause */
         cause = expiry_due(shard, key, hash, NULL) == EXPIRY_NEVER ? if_untimed : CAUSE_EVICTED_TIMED;
     int64_t before_ms = cache_of(shard)->held.has_members && reason != REMOVAL_LOST ? evicted_before_ms(shard, key, hash, now_ms) : 0;
@@ -354,7 +354,7 @@ bool shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason r
     struct key *key = shard_key_by_ref(shard, ref);
     int64_t expiry;
     bool evicted = key_lacks_values(shard, key, ref.hash);
-    bool is_marked = shard_level(shard) >= LEVEL_MARKED_DELETES;
+    bool is_marked = !shard_has_raft_format(shard);
     bool is_remembered = reason == REMOVAL_DELETED && is_marked && cache_of(shard)->held.has_members;
     revival_key_deleted(shard, ref.hash, now_ms);
     if (!key && !evicted && !is_remembered) return false;

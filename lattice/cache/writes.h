@@ -1,18 +1,16 @@
 /* The general write path, which applies the rules of all cache features.
  *
  * An invisible key may still have leftovers: an expiry that a concurrent DEL did not remove, or a value that has expired.
- * The next write to the key removes them first. At level 2, each write of a value gets marks (marks.h) that depend on the key's state. */
+ * The next write to the key removes them first. Each write of a value gets marks (marks.h) that depend on the key's state. */
 #ifndef ANNEAL_LATTICE_CACHE_WRITES_H
 #define ANNEAL_LATTICE_CACHE_WRITES_H
 
 #include "lattice/cache/state.h"
 #include "lattice/values/position.h"
 
-static inline bool has_marks(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_ACQUIRE) >= LEVEL_LIFETIMES; }
-
 /* Chooses the marks for a write to a key that expires at `at_ms`. */
 static inline void choose_marks(struct shard *shard, int64_t at_ms, int64_t now_ms) {
-    cache_of(shard)->marks = !has_marks(shard) || at_ms == EXPIRY_NEVER ? 0 : at_ms > now_ms ? MARK_TIMED : MARK_FIRST;
+    cache_of(shard)->marks = at_ms == EXPIRY_NEVER ? 0 : at_ms > now_ms ? MARK_TIMED : MARK_FIRST;
 }
 
 /* Call it after next_dot. All writes of a command that creates a key get MARK_FIRST, so their clocks are equal. */

@@ -129,7 +129,7 @@ static bool ghosts_keep_lifetime(const struct shard *shard, const struct key *ke
 
 /* A DEL would not spare the ghosts of an unfinished copy. */
 static bool may_have_ghosts(const struct shard *shard, const struct key *key) {
-    return ghosts_keep_lifetime(shard, key) && !key_is_unfinished(shard, key) && ghost_takes_database(shard, database_of(key_name(key)));
+    return ghosts_keep_lifetime(shard, key) && !key_is_unfinished(shard, key) && ghost_takes_database(database_of(key_name(key)));
 }
 
 static bool gains(const struct key *key, const struct look *l) { return l->takes < (l->counts ? l->frees : key_mem_bytes(key, 2)); }

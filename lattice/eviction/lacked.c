@@ -74,7 +74,7 @@ static bool has_surely_seen(const struct element *expiry, struct dot dot) {
 }
 
 bool lacked_may_be_new(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
-    const struct key *key = shard_level(shard) >= LEVEL_FAR_GHOSTS && shard_lacks_values(shard) ? shard_key_by_hash(shard, key_hash) : NULL;
+    const struct key *key = shard_lacks_values(shard) ? shard_key_by_hash(shard, key_hash) : NULL;
     if (!key || !key_has_expiry(key) || key_expiry(key) > now_ms) return false;
     int64_t end_ms = key_expiry(key);
     struct view view;
@@ -111,8 +111,8 @@ static bool string_may_last(const struct shard *shard, const struct key *key, ui
 
 bool lacked_may_last(const struct shard *shard, uint64_t key_hash, int64_t now_ms) {
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    if (has_marks(shard) && shard_lacks_key(shard, key_hash) && string_may_last(shard, key, key_hash)) return true;
-    if (shard_level(shard) < LEVEL_FAR_GHOSTS || !shard_lacks_values(shard) || !key || !key_has_expiry(key)) return false;
+    if (shard_lacks_key(shard, key_hash) && string_may_last(shard, key, key_hash)) return true;
+    if (!shard_lacks_values(shard) || !key || !key_has_expiry(key)) return false;
     bool has_later = lifetime_end(key, VERDICT_LATEST) > now_ms, may_last = lacked_may_be_new(shard, key_hash, now_ms);
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, key_hash); !may_last && ghosts_next(shard, &w, &ghost);)
@@ -148,7 +148,7 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
     shard_assert_held(shard);
     struct ghost ghost;
     const struct key *key = shard_key_by_hash(shard, key_hash);
-    if (shard_level(shard) < LEVEL_FAR_GHOSTS || !key || !key_live(key) || key_is_whole(shard, key_hash)) return false;
+    if (!key || !key_live(key) || key_is_whole(shard, key_hash)) return false;
     if (sum && shard_evicted_sum(shard, key_hash) != sum) return false;
     bool is_persistent = lacked_is_persistent(shard, key_hash);
     for (struct ghost_walk w = ghosts_of(shard, key_hash); ghosts_next(shard, &w, &ghost);)
@@ -160,7 +160,7 @@ bool shard_end_lost_items(struct shard *shard, uint64_t key_hash, uint64_t sum, 
 
 bool shard_limit_to_values(const struct shard *shard, struct vclock *applied) {
     struct ghost ghost;
-    if (shard_level(shard) < LEVEL_FAR_GHOSTS || shard_lacked_count(shard) != shard->ghosts.learned) return false;
+    if (shard_lacked_count(shard) != shard->ghosts.learned) return false;
     for (struct ghost_walk w = ghosts_all(); ghosts_next(shard, &w, &ghost);)
         if (ghost.learned && (dot_is_own(ghost.dot, shard) || replica_is_retired(shard->config.replicas, dot_replica(ghost.dot))))
             return false;

@@ -483,7 +483,7 @@ static struct key *whole_key(struct shard *shard, uint64_t hash) {
 }
 
 void repair_lacks_less(struct shard *shard, uint64_t key_hash) {
-    const struct key *key = shard_level(shard) >= LEVEL_FAR_GHOSTS ? whole_key(shard, key_hash) : NULL;
+    const struct key *key = whole_key(shard, key_hash);
     if (key && key_has_expiry(key) && (any_has_passed_at(key, clock_ms(shard->clock)) || expiries_are_left_over(key)))
         doubt(shard, key_hash)->lives_meet = true;
 }
@@ -574,7 +574,7 @@ void repair_lifetimes(struct shard *shard, int64_t now_ms) {
     fields_restore_ends(shard, now_ms);
     for (uint64_t hash; remainders_next(shard, &hash);) key_evict_remainder(shard, hash, now_ms);
     strays_remove(shard, now_ms);
-    for (size_t i = 0; i < d->count && shard_level(shard) >= LEVEL_LIFETIMES; i++) {
+    for (size_t i = 0; i < d->count; i++) {
         struct doubt one = d->items[i];
         repair(shard, &one, now_ms);
     }

@@ -1,4 +1,4 @@
-/* Brings back a key or field that one node has recreated, while another had extended its TTL. From format level 3 on.
+/* Brings back a key or field that one node has recreated, while another had extended its TTL.
  *
  * Example: a refreshes a session in a partition. It expires on b, where a client then writes a field. That write must remove the old
  * fields, since b cannot know of the TTL refresh. So b first writes a **copy** of them, with its context. A node that gets the copy, and

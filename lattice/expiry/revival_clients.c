@@ -25,7 +25,7 @@ static void make_room(struct shard *shard, struct copy_source of, int64_t now_ms
     key_settle(shard, key, key_hash(shard, key), true);
 }
 
-static bool makes_copies(const struct shard *shard) { return cache_of(shard)->held.has_members && shard_level(shard) >= LEVEL_REVIVAL; }
+static bool makes_copies(const struct shard *shard) { return cache_of(shard)->held.has_members; }
 
 static bool may_be_extended(struct shard *shard, const struct key *key, uint64_t key_hash, int64_t now_ms) {
     const struct held_keys *held = &cache_of(shard)->held;

@@ -69,7 +69,7 @@ static inline bool revoked_concerns(const struct revoked *r, struct bytes name) 
 }
 /* Writes a revocation that another node has made, unless it has ended or one as long is here. Call shard_remove_void next. */
 void shard_join_revocation(struct shard *shard, struct bytes key, int64_t until_ms, uint64_t stamp, int64_t now_ms);
-/* Ends the key's revocation now. False: it has none. All members must know LEVEL_UNREVOKE. */
+/* Ends the key's revocation now. False: it has none. */
 bool shard_unrevoke(struct shard *shard, struct key_ref ref, int64_t now_ms);
 void shard_unrevoke_imported(struct shard *shard, struct key_ref ref, int64_t now_ms); /* only what an import has revoked */
 /* Call it before a client writes the key. A node that got the write before it has heard of the key's lift would remove it. */

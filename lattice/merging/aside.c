@@ -47,7 +47,6 @@ enum status shard_merge_gathered(struct shard *shard, struct wire_reader *reader
     static const struct shard_summary nothing;
     struct merge *m = merge_new(shard, (struct merge_listener){0});
     m->answer.gathered = gathered;
-    m->has_counters = true;
     bool is_good = merge_read_last_piece(m, shard_glance(shard), reader, &nothing);
     enum status status = is_good ? merge_begin(m, reader, now_ms) : STATUS_ERR_MALFORMED;
     shard_finish_merge(shard);

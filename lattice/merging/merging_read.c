@@ -20,8 +20,6 @@ static bool parse(struct merge *m, struct glance glance, struct wire_reader *rea
 static void stage(struct merge *m, struct parsed *p) {
     if (!m->answer.gathered) m->answer.gathered = shard_new_staging(m->shard);
     gathered_add(m->answer.gathered, p);
-    m->has_counters |= p->increment_count != 0;
-    m->answer.lacks_counters = !m->has_counters;
 }
 
 bool merge_read_piece(struct merge *m, struct glance glance, struct wire_reader *reader) {

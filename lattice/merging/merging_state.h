@@ -13,7 +13,7 @@ struct merge {
     struct merge_listener listener;
     struct answer answer;
     uint64_t pieces;
-    bool has_counters, is_large, is_under_way;
+    bool is_large, is_under_way;
     /* Only for a large answer: */
     struct shard_summary asked;
     struct buf texts;       /* the parts of the message that `answer` points into */

@@ -5,14 +5,11 @@
 #include "lattice/replication/patches.h"
 #include "lattice/shard.h"
 
+bool shard_patches_in_place(size_t len) { return len >= PATCHABLE_BYTES_MIN; }
+
 /* A peer that has replaced the base meanwhile must pull. So a string that other nodes write too is sent whole, unless that costs more. */
 #define SHARED_MS 1000
 #define SHARED_BYTES_MAX (64U << 10)
-
-/* Format level 1 also patches a plain key in place. Its hash is deferred, unless clients watch keys. */
-bool shard_patches_in_place(const struct shard *shard, const struct key *key, size_t len) {
-    return len >= PATCHABLE_BYTES_MIN && (has_marks(shard) || (key_changes_in_place(key) && !shard->tells_all));
-}
 
 static bool has_foreign(const struct shard *shard, const struct element *string) {
     for (uint32_t i = 0; i < string->sibling_count; i++)
@@ -71,11 +68,10 @@ static void patch_string(struct shard *shard, struct key_ref ref, struct patch *
     struct scratch scratch;
     struct bytes old = key ? key_string(shard, key, &scratch) : (struct bytes){0};
     size_t end = patch->at + patch->bytes.len, len = end > old.len ? end : old.len;
-    bool is_long = len >= PATCHABLE_BYTES_MIN;
-    if (is_long && has_marks(shard)) {
+    if (len >= PATCHABLE_BYTES_MIN) {
         struct bytes text = take_in_place(shard, key, old, patch, now_ms);
         write_string(shard, ref, text, patch, until_ms, now_ms);
-    } else if (key && (is_long || len == old.len) && patch->bytes.len && !until_ms && key_changes_in_place(key)) {
+    } else if (key && len == old.len && patch->bytes.len && !until_ms && key_changes_in_place(key)) {
         choose_marks(shard, key_expiry(key), now_ms);
         write_patched(shard, ref, key, KIND_STRING, (struct bytes){0}, old, patch, now_ms);
     } else {

@@ -25,8 +25,7 @@ struct answer {
     } * entries; /* the increments in the answer, sorted */
     size_t sent_count, sent_cap, entry_count, entry_cap;
     const struct shard_summary *asked;
-    bool is_joined;      /* the shard already has exactly the answer's units */
-    bool lacks_counters; /* `gathered` is known to have no increments */
+    bool is_joined; /* the shard already has exactly the answer's units */
     /* Only in the part of an answer that is about one key: */
     uint64_t key_hash;
     size_t base_count; /* records with CAUSE_BASE, which follow the others */

@@ -453,26 +453,6 @@ void log_answer(struct shard *shard, const struct answer *a) {
     vclock_inherit(&replication_of(shard)->forgotten, shard->config.replicas);
 }
 
-struct void_search {
-    struct shard *shard;
-    bool found;
-};
-
-static void look_for_void(struct shard *gathered, struct handle *handle, void *arg) {
-    (void)gathered;
-    struct void_search *search = arg;
-    for (uint32_t i = 0; i < handle->element->increment_count; i++)
-        if (misses_reset(search->shard, increment_misses_reset, handle->key_hash, handle->field_hash, &handle->element->increments[i])) search->found = true;
-}
-
-/* parsed_is_void for an answer that came in pieces. */
-static bool is_gathered_void(struct shard *shard, struct shard *gathered) {
-    struct void_search search = {shard, false};
-    struct key *key;
-    for (struct keys_at at = {0}; !search.found && (key = keys_next(gathered, &at));) key_each(gathered, key, look_for_void, &search);
-    return search.found;
-}
-
 enum status shard_refill_from_image(struct shard *shard, struct wire_reader *reader, void (*pause)(void *arg), void *arg) {
     shard_assert_held(shard);
     struct answer a = {.asked = &nothing};
@@ -503,9 +483,6 @@ enum status answer_admit(struct shard *shard, const struct wire_reader *reader, 
     if (context_claims_our_future(shard, &a->context)) return STATUS_ERR_MALFORMED;
     enum status status = shard_judge_steps(shard, reader, &a->context);
     if (status != STATUS_OK) return status;
-    bool may_refuse = a->asked->context.applied.count && shard_level(shard) < LEVEL_GRACE && !a->lacks_counters;
-    if (may_refuse && (a->gathered ? is_gathered_void(shard, a->gathered) : parsed_is_void(shard, &a->parsed, increment_misses_reset)))
-        return STATUS_ERR_STALE;
     count_answer(shard, a);
     drops_begin(shard, a->asked->context.applied.count);
     shard_observe(shard, a->clock, now_ms);

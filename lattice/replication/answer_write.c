@@ -131,10 +131,10 @@ static void write_order(const struct shard *shard, struct answer_writer *a) {
 #define LARGE_BYTES 65u /* a shorter value takes about as much as its ghost, and as a ghost a field would lose its place */
 
 /* True if the asker can get a ghost in place of the element. */
-static bool may_leave_out(const struct shard *shard, const struct handle *handle) {
+static bool may_leave_out(const struct handle *handle) {
     const struct element *e = handle->element;
     return e->sibling_count == 1 && !e->increment_count && e->siblings->len >= LARGE_BYTES && !kind_is_remark(kind_of(handle->field_hash)) &&
-           ghost_takes_dot(e->siblings->dot) && ghost_takes_database(shard, database_of(key_name(handle->key)));
+           ghost_takes_dot(e->siblings->dot) && ghost_takes_database(database_of(key_name(handle->key)));
 }
 
 static bool is_large(uint64_t large_bytes, const struct handle *handle, const struct sibling *s) {
@@ -174,7 +174,7 @@ static bool write_element(struct shard *shard, struct answer_writer *a, const st
     if (!e->sibling_count && !e->increment_count) return true;
     /* cells do not show whether the asker has the floors, so elements with floors are always sent */
     if (a->mask && !has_floors(e) && !mask_has(a->mask, handle->key_hash, handle->field_hash)) return true;
-    if (a->lean_from && may_leave_out(shard, handle) && a->wire->body.len + e->siblings->len > a->lean_from) return a->left_out = true;
+    if (a->lean_from && may_leave_out(handle) && a->wire->body.len + e->siblings->len > a->lean_from) return a->left_out = true;
     if (!has_room(a)) return false;
     if (a->unordered && a->unordered != handle->key) write_order(shard, a);
     if (kind_of(name.field_hash) == KIND_FIELD) a->unordered = handle->key, a->unordered_hash = name.key_hash;
@@ -280,7 +280,7 @@ void answer_write_ghost(struct wire_writer *w, const struct ghost *ghost) {
 static void write_if_large(struct shard *shard, struct handle *handle, void *arg) {
     const struct answer_writer *a = arg;
     if (a->mask && !mask_has(a->mask, handle->key_hash, handle->field_hash)) return;
-    bool any = a->lists_all ? ghost_takes_database(shard, database_of(key_name(handle->key))) : a->left_out && may_leave_out(shard, handle);
+    bool any = a->lists_all ? ghost_takes_database(database_of(key_name(handle->key))) : a->left_out && may_leave_out(handle);
     for (uint32_t i = 0; i < handle->element->sibling_count; i++) {
         const struct sibling *s = &handle->element->siblings[i];
         bool large = is_large(a->large_bytes, handle, s);
@@ -499,7 +499,7 @@ static void write_head(const struct shard *shard, struct wire_writer *w, const s
     struct record *all = has_earlier_records(r) ? records_beyond(shard, &r->first, &(struct span){0}, &count) : NULL;
     if (all) records = all;
     if (r->marks) count = 0;
-    if (r->scope == SCOPE_NAMED && shard_level(shard) >= LEVEL_DELTA_BASES) list_bases(shard, &r->first, records, count, &bases);
+    if (r->scope == SCOPE_NAMED && !shard_has_raft_format(shard)) list_bases(shard, &r->first, records, count, &bases);
     remainders_list(shard, &bases);
     last_deletes_list(shard, r->asker, &bases);
     wire_u64(w, count + bases.len / sizeof *records);

@@ -63,7 +63,7 @@ static bool tells_expiry(struct delta_writer *d, const struct record *record, co
 }
 
 static struct dot base_for(const struct shard *shard, struct delta_writer *d, const struct record *record, const struct key *key) {
-    if (d->based_key == record->key_hash || shard_level(shard) < LEVEL_DELTA_BASES || database_is_hidden(database_of(key_name(key)))) return (struct dot){0};
+    if (d->based_key == record->key_hash || shard_has_raft_format(shard) || database_is_hidden(database_of(key_name(key)))) return (struct dot){0};
     d->based_key = record->key_hash;
     return remainders_base_of_delta(shard, key, record->key_hash, d->lo);
 }
@@ -465,7 +465,7 @@ static enum status apply_delta(struct shard *shard, const struct wire_reader *re
     }
     if (gap || applied >= d->hi) return gap ? STATUS_ERR_GAP : STATUS_OK;
     /* The delta waited so long that its sender no longer counts. A doubt is enough to refuse it, since a pull then brings what members have. */
-    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d->parsed, increment_may_miss_reset)) return STATUS_ERR_GAP;
+    if (shard->paths.resets_forgotten && parsed_is_void(shard, &d->parsed)) return STATUS_ERR_GAP;
     if (last_deletes_any(&replication_of(shard)->deletes) && reader->source != WIRE_STORED && has_doubtful_update(shard, d)) return STATUS_ERR_GAP;
     if (applied > d->lo) refill(shard, &d->parsed);
     shard_observe(shard, d->clock, now_ms); /* first, since the hooks tell by this clock which expiries have passed */

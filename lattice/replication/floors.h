@@ -4,7 +4,7 @@
  * back. So a full node keeps only the element's hash and the floor, in 16 bytes. When `c` comes back with a total of 8, the counter is 3.
  *
  * A compact floor merges like any other, so it may be applied twice or late. It is applied to each entry that arrives. Answers and images
- * carry the floors that their reader may lack, and the reader applies them to its entries. That needs format level 3.
+ * carry the floors that their reader may lack, and the reader applies them to its entries.
  * Other tables are sent empty. The reader then knows that these resets are not forgotten, and keeps its dead entries.
  *
  *   floors := count (replica:0 vector count (hash floor_n floor)*)*

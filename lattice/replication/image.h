@@ -29,7 +29,7 @@ void image_filter_slice(struct image *image, struct bytes slice, struct buf *out
 
 /* Loads an image into an empty shard while its bytes arrive, so that it is never in memory as a whole.
  *
- * The shard is of no use before the last byte, or after an error. The image must have no ghosts, and be of format level 2 at most.
+ * The shard is of no use before the last byte, or after an error. The image must have no ghosts, and have the format of the Raft log (shard_has_raft_format).
  * Threads: hold the shard's lock. */
 
 /* Starts as {0}. */

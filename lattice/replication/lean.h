@@ -1,5 +1,5 @@
 /* Messages for a link that is slow. A **lean** message has ghosts (storage/ghosts.h) in place of large values, so the receiver learns at
- * once that a key has changed. It fetches the values afterwards. From format level 3 on. */
+ * once that a key has changed. It fetches the values afterwards. */
 #ifndef ANNEAL_LATTICE_REPLICATION_LEAN_H
 #define ANNEAL_LATTICE_REPLICATION_LEAN_H
 

@@ -7,7 +7,7 @@
 
 #include "lattice/replication/exchange.h"
 
-/* Sets whether this node's patches carry the hash of their result, which a ghost needs. That needs format level 3. Needs no lock. */
+/* Sets whether this node's patches carry the hash of their result, which a ghost needs. Needs no lock. */
 void shard_hash_patches(struct shard *shard, bool hashes);
 
 /* Receives outdated long strings that may be a prefix of their key's missing value. Set it for one hold of the lock. */

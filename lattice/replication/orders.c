@@ -7,7 +7,7 @@
 /* ------------------------------------------------------------------ sending */
 
 struct bytes order_to_send(const struct shard *shard, const struct key *key, uint64_t key_hash, uint8_t room[FIELD_ORDER_BYTES_MAX]) {
-    bool is_known = key && shard_level(shard) >= LEVEL_FIELD_ORDER && (shard_is_whole(shard) || key_is_whole(shard, key_hash));
+    bool is_known = key && !shard_has_raft_format(shard) && (shard_is_whole(shard) || key_is_whole(shard, key_hash));
     return is_known ? field_order_encode(key, room) : (struct bytes){0};
 }
 

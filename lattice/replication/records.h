@@ -41,7 +41,7 @@ struct record {
     const void *removed;   /* the dots of other replicas that the write removed, unaligned; own records only */
     uint32_t removed_count;
     uint8_t cause;         /* KIND_KEY only: an enum record_cause */
-    bool is_del;           /* KIND_KEY only: a command has deleted a visible key; from format level 3 on */
+    bool is_del;           /* KIND_KEY only: a command has deleted a visible key */
     const void *patch;     /* a struct record_patch, unaligned; own records only. NULL: the write has replaced all */
 };
 struct dot record_removed(const struct record *record, uint32_t at);

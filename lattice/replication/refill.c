@@ -45,7 +45,7 @@ static bool is_offered(const struct ghost *ghost, void *of_one_key) {
 static void note_source(struct shard *shard, const struct parsed *message, const struct offer *offer) {
     if (message->is_fetched && (offer->was_learned || !shard->spill))
         __atomic_fetch_or(&replication_of(shard)->fetched, offer->was_learned ? FETCHED_NEW : FETCHED_AGAIN, __ATOMIC_RELAXED);
-    if (message->is_logged && offer->was_learned && !shard->spill && shard_level(shard) >= LEVEL_FAR_GHOSTS) return;
+    if (message->is_logged && offer->was_learned && !shard->spill) return;
     replication_of(shard)->refills.unlogged = true;
     if (offer->payload->clock & MARK_PATCHABLE) patchable_head(offer->payload->value.data)->is_refilled = true;
 }

@@ -1,4 +1,4 @@
-/* Finds what concurrent writes have left of evicted keys, so that a key is whole or absent. From format level 3 on.
+/* Finds what concurrent writes have left of evicted keys, so that a key is whole or absent.
  *
  * Example: a deletes a session to make room, while b sets one of its fields. That write wins, as it does over DEL. But a session with
  * one field is wrong, so each node that has both evicts this **remainder**, too. A string is never a remainder. If a has recreated

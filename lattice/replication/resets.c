@@ -50,7 +50,7 @@ void resets_join(struct shard *shard, const struct vclock *theirs) {
 
 const struct vclock *resets_to_tell(const struct shard *shard, uint64_t after) {
     const struct resets *r = &replication_of(shard)->resets;
-    return r->carried_by > after && shard_level(shard) >= LEVEL_COUNTER_RESETS ? &r->last : NULL;
+    return r->carried_by > after && !shard_has_raft_format(shard) ? &r->last : NULL;
 }
 
 bool resets_delay(struct shard *shard, const struct vclock *theirs, uint32_t origin) {
@@ -74,7 +74,7 @@ bool shard_stable_among(struct shard *shard, const struct vclock *stable, const 
 
 /* A node that loads reads images in any order, so a later one may have the floor. */
 void drops_begin(struct shard *shard, bool is_pulled) {
-    replication_of(shard)->drops.sifts = shard_level(shard) >= LEVEL_GRACE && (is_pulled || shard->paths.resets_forgotten);
+    replication_of(shard)->drops.sifts = !shard_has_raft_format(shard) && (is_pulled || shard->paths.resets_forgotten);
 }
 
 struct increment drops_sift(struct shard *shard, const struct element *here, const struct arrived_increment *one) {

@@ -4,7 +4,7 @@
  * node. And once `a` has forgotten the reset, its own SET k 0 would make it 5 there.
  *
  * So a shard has a vector with the last write of each replica that reset an increment. Answers carry that vector. A delta carries it only
- * if it has changed since the delta before, which the receiver has applied. Both need format level 3. Evictions that have left a remainder
+ * if it has changed since the delta before, which the receiver has applied. Evictions that have left a remainder
  * (remainders.h) count as resets, too.
  *
  * Threads: hold the shard's lock. */

@@ -345,19 +345,19 @@ void *array_more(void *items, size_t *count, size_t *cap, size_t size) {
     return items;
 }
 
-bool misses_reset(struct shard *shard, reset_check *misses, uint64_t key_hash, uint64_t field_hash, const struct increment *from) {
+static bool may_miss_reset(struct shard *shard, uint64_t key_hash, uint64_t field_hash, const struct increment *from) {
     uint64_t applied = vclock_get(&shard->context.applied, from->replica);
-    if (!misses(NULL, from, applied) || floors_have(shard, from->replica, key_hash, field_hash)) return false;
+    if (!increment_may_miss_reset(NULL, from, applied) || floors_have(shard, from->replica, key_hash, field_hash)) return false;
     if (shard->hooks->is_shed(shard, key_hash)) return false;
     struct key *key = shard_key_by_hash(shard, key_hash);
     struct handle handle;
     bool found = key && handle_find(shard, key, key_hash, field_hash, IN_NO_RUN, &handle);
-    return misses(found ? element_increment(handle.element, from->replica) : NULL, from, applied);
+    return increment_may_miss_reset(found ? element_increment(handle.element, from->replica) : NULL, from, applied);
 }
 
-bool parsed_is_void(struct shard *shard, const struct parsed *p, reset_check *misses) {
+bool parsed_is_void(struct shard *shard, const struct parsed *p) {
     for (size_t i = 0; i < p->unit_count; i++)
         for (uint32_t k = 0; k < p->units[i].increments_count; k++)
-            if (misses_reset(shard, misses, p->units[i].key_hash, p->units[i].field_hash, &p->increments[p->units[i].increments_at + k])) return true;
+            if (may_miss_reset(shard, p->units[i].key_hash, p->units[i].field_hash, &p->increments[p->units[i].increments_at + k])) return true;
     return false;
 }

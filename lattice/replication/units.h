@@ -14,18 +14,18 @@ enum unit_flag {
     FLAG_INCREMENTS = 8,
     FLAG_ALL = 15,
     FLAG_GOES_ON = 16, /* more siblings of an element that began in the last piece */
-    FLAG_DEL = 16,     /* with KIND_KEY, in a delta: a command has deleted the key, which was visible; from format level 3 on */
+    FLAG_DEL = 16,     /* with KIND_KEY, in a delta: a command has deleted the key, which was visible */
     FLAG_EVICTED = 32, /* a ghost: its sender has the dot, and not the value */
     FLAG_UNTIL = 64,   /* a timed write. A delta then tells when its key expires on the sender, in case a DEL has removed that here.
                         * With KIND_KEY, the word of last_deletes.h follows instead */
-    FLAG_DATABASE = 128, /* a ghost outside database 0, whose number follows; from format level 2 on */
-    FLAG_PATCH = 256,    /* with FLAG_LIVE: the changed bytes stand for the value (patches.h); from format level 2 on */
-    FLAG_KEYED = 512,    /* with FLAG_EVICTED: it has the key's name and the field's hash (lean.h); from format level 3 on */
-    FLAG_HASHED = 1024,  /* with FLAG_PATCH: the hash for a ghost of the result follows; from format level 3 on */
-    FLAG_BASE = 2048,    /* an older write of the key follows (remainders.h); from format level 3 on */
-    FLAG_CAUSE = 4096,   /* the key was evicted, and the cause follows; from format level 3 on */
+    FLAG_DATABASE = 128, /* a ghost outside database 0, whose number follows */
+    FLAG_PATCH = 256,    /* with FLAG_LIVE: the changed bytes stand for the value (patches.h) */
+    FLAG_KEYED = 512,    /* with FLAG_EVICTED: it has the key's name and the field's hash (lean.h) */
+    FLAG_HASHED = 1024,  /* with FLAG_PATCH: the hash for a ghost of the result follows */
+    FLAG_BASE = 2048,    /* an older write of the key follows (remainders.h) */
+    FLAG_CAUSE = 4096,   /* the key was evicted, and the cause follows */
 };
-#define FLAG_RESETS 1u   /* with KIND_FLUSH, in a delta: no flush, but the vector of resets.h; from format level 3 on */
+#define FLAG_RESETS 1u   /* with KIND_FLUSH, in a delta: no flush, but the vector of resets.h */
 #define SCOPE_RESETS 4u /* added to an answer's scope: that vector and compact floors (floors.h) follow the clock */
 
 /* One part of a message: about an element, a whole key (DEL), or the whole shard (FLUSHALL). */
@@ -196,13 +196,9 @@ void answer_begin_with_sums(struct shard *shard, const struct shard_summary *ask
 size_t mask_bytes(const struct shard_refinement *r);
 bool mask_has(const struct mask *mask, uint64_t key_hash, uint64_t field_hash);
 
-/* Answers are checked by increment_misses_reset, since their sender must start over if they fail. Deltas are checked by increment_may_miss_reset. */
-typedef bool reset_check(const struct increment *here, const struct increment *from, uint64_t applied);
-/* True if the sender has increments whose reset was forgotten here, because all members had applied it. The sender was no
+/* True if the sender of a delta may have increments whose reset was forgotten here, because all members had applied it. The sender was no
  * member then, and has them from a node that was declared gone. They would count again, because no node knows any more how
  * much of the total was reset. */
-bool parsed_is_void(struct shard *shard, const struct parsed *p, reset_check *misses);
-/* The same for one increment. */
-bool misses_reset(struct shard *shard, reset_check *misses, uint64_t key_hash, uint64_t field_hash, const struct increment *from);
+bool parsed_is_void(struct shard *shard, const struct parsed *p);
 
 #endif

@@ -42,10 +42,7 @@ static inline bool ghost_is_value(const struct ghost *g) { return g->field_hash 
 bool ghost_takes_time(int64_t at_ms);
 #define GHOST_COUNTER_BITS 38U
 static inline bool ghost_takes_dot(struct dot dot) { return !(dot_counter(dot) >> GHOST_COUNTER_BITS); }
-/* Releases of format level 1 take every ghost for one of database 0. */
-static inline bool ghost_takes_database(const struct shard *shard, unsigned database) {
-    return !database || (database < DATABASES_MAX && shard_level(shard) > LEVEL_FIRST);
-}
+static inline bool ghost_takes_database(unsigned database) { return database < DATABASES_MAX; }
 #define GHOST_STRING_BYTES 27U /* with the free places around it */
 #define GHOST_OTHER_BYTES 36U
 /* The ghost that a sibling of the element would leave. */

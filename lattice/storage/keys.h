@@ -41,7 +41,13 @@ struct shard_config {
     struct heat_policy *heat;      /* shared by a node's shards (heat.h); free it after them. NULL: the shard has its own */
     struct ties *ties;             /* shared by a node's shards (ties.h), or NULL */
     struct cache_keys *cache_keys; /* shared by a node's shards (cache_keys.h), or NULL */
+    bool has_raft_format;          /* see shard_has_raft_format */
 };
+
+/* True for the shard of decided keys, and for trial runs. Such a shard has one writer and is never merged. So its deltas and images, which
+ * are the format of the Raft log, leave out all that only serves merges: bases, resets, marks of deletes, and the order of fields. It
+ * also hides no key that is deleted or transferred in slices. */
+bool shard_has_raft_format(const struct shard *shard);
 
 /* ------------------------------------------------------------------- reading */
 

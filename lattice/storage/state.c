@@ -30,9 +30,7 @@ uint64_t shard_lock_count(const struct shard *shard) {
 }
 #endif
 
-/* A thread that sees a shard's new level must also see that of the write-ahead log and the store, which were set before. */
-unsigned shard_level(const struct shard *shard) { return __atomic_load_n(&shard->level, __ATOMIC_ACQUIRE); }
-void shard_set_level(struct shard *shard, unsigned level) { __atomic_store_n(&shard->level, level, __ATOMIC_RELEASE); }
+bool shard_has_raft_format(const struct shard *shard) { return shard->config.has_raft_format; }
 uint32_t shard_self(const struct shard *shard) { return shard->config.self; }
 uint64_t shard_own(const struct shard *shard) { return vclock_get(&shard->context.applied, shard->config.self); }
 uint64_t shard_added_bytes(const struct shard *shard) { return shard->own_added; }

@@ -9,7 +9,6 @@
 #include "lattice/storage/forms.h"
 #include "lattice/storage/lazy_free.h"
 #include "lattice/storage/hooks.h"
-#include "lattice/storage/level.h"
 #include "lattice/storage/removal_log.h"
 
 /* When something was written: clock, then replica id. {0}: never. */
@@ -75,7 +74,6 @@ struct shard {
     uint64_t own_bytes;   /* see shard_bytes_since_mark */
     uint64_t own_added;   /* see shard_added_bytes */
     struct latch latch;   /* readers.h */
-    unsigned level;       /* atomic: see level.h */
     bool slow;            /* atomic: see shard_set_slow */
     _Atomic uint8_t loan; /* loans.h */
     bool tells_all;       /* the hooks want every change, with its hash */

@@ -1,5 +1,5 @@
 /* Marks say how a write relates to the lifetime of its key (lifetime.h). They are the two highest bits of the write's clock, which no
- * time reaches. So they are stored, sent and hashed with the clock, and take no room. Writes of level 1 have none.
+ * time reaches. So they are stored, sent and hashed with the clock, and take no room. Stored writes of format level 1 have none.
  *
  * Take the marks off with clock_of before you compare clocks. */
 #ifndef ANNEAL_LATTICE_MARKS_H

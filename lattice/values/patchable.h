@@ -3,7 +3,7 @@
  *   head | bytes | spare room          a sibling points to the bytes
  *
  * The head has the sum of the hashes of all blocks, so a change hashes only the blocks that it touches. That sum is not the hash that other
- * values have. So the write says which one counts, by MARK_PATCHABLE (marks.h), which needs format level 2. Every sibling and every payload
+ * values have. So the write says which one counts, by MARK_PATCHABLE (marks.h). Every sibling and every payload
  * with this mark points to such bytes.
  *
  * The bytes may have several holders, such as a message and the element that it was merged into. A change copies them then.

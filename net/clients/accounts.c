@@ -12,7 +12,7 @@
 #include "net/users/versions.h"
 
 /* The users that all nodes share with acl-replicate. Their versions (net/users/versions.h) are fields of the hash that holds the scripts,
- * so they are replicated and stored like data, are never evicted, and outlive FLUSHALL, even on nodes of earlier releases.
+ * so they are replicated and stored like data, are never evicted, and outlive FLUSHALL.
  *
  * A user of the cluster takes the place of a node's own user of that name. The caller holds accounts.changing. */
 

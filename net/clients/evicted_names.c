@@ -32,7 +32,7 @@ static void begin_pass_if_due(struct evicted_names *n, const struct node *node) 
 void evicted_names_tick(struct evicted_names *n, struct node *node) {
     if (n->scan.poll && !key_names_have_come(n->scan.poll)) return;
     name_scan_end_batch(&n->scan, node, take_answer, &(struct answers){n, node});
-    if (!atomic_load(&node->memory.ghosts) || !room_evicts(node) || gossip_level(node->gossip) < LEVEL_EVICTED_NAMES) return;
+    if (!atomic_load(&node->memory.ghosts) || !room_evicts(node)) return;
     if (n->scan.next_shard == node->shard_count) begin_pass_if_due(n, node);
     if (n->scan.next_shard == node->shard_count) return;
     n->asked_us = node_now(node).mono_us;

@@ -26,7 +26,7 @@ static void copy_option(const struct config *config, enum option option, char ou
 
 void profile_of(const struct host *h, struct profile *out) {
     struct buf commands = {0};
-    *out = (struct profile){true, .bus_port = (uint16_t)config_integer(h->config, OPTION_CLUSTER_ANNOUNCE_BUS_PORT)};
+    *out = (struct profile){.bus_port = (uint16_t)config_integer(h->config, OPTION_CLUSTER_ANNOUNCE_BUS_PORT)};
     copy_option(h->config, OPTION_CLUSTER_ANNOUNCE_IP, out->ip);
     copy_option(h->config, OPTION_CLUSTER_ANNOUNCE_HOSTNAME, out->hostname);
     copy_option(h->config, OPTION_CLUSTER_ANNOUNCE_HUMAN_NODENAME, out->nodename);
@@ -58,7 +58,6 @@ void profile_unpack(struct unpacker *u, struct profile *out) {
     copy_words(unpack_text(u), out->cross_slot);
     out->sentinel_port = (uint16_t)unpack_at_most(u, UINT16_MAX);
     out->sentinel_tls_port = (uint16_t)unpack_at_most(u, UINT16_MAX);
-    out->is_known = true;
     if (u->bad) *out = (struct profile){0};
 }
 

@@ -1,4 +1,4 @@
-/* The text fields that a node announces about itself, from format level 3 on. They travel with its beacon (sentinel.h).
+/* The text fields that a node announces about itself. They travel with its beacon (sentinel.h).
  *
  *   profile := ip hostname nodename bus-port cross-slot sentinel-port sentinel-tls-port        packed as core/pack.h says */
 #ifndef ANNEAL_NET_CLIENTS_PROFILE_H
@@ -11,7 +11,6 @@
 #define PROFILE_PACKED_MAX (4 * (PROFILE_TEXT_BYTES + 2) + 8)
 
 struct profile {
-    bool is_known;
     char ip[PROFILE_TEXT_BYTES], hostname[PROFILE_TEXT_BYTES], nodename[PROFILE_TEXT_BYTES]; /* the options cluster-announce-* */
     uint16_t bus_port, sentinel_port, sentinel_tls_port;
     char cross_slot[PROFILE_TEXT_BYTES]; /* commands whose keys were in several slots, as in "exec=20 sunionstore=3" */

@@ -94,7 +94,6 @@ size_t sentinel_report(const struct host *h, uint64_t numbers[GOSSIP_REPORT_MAX]
     struct buf packed = {0};
     size_t count = SENTINEL_PROFILE_AT;
     memcpy(numbers + SENTINEL_REPORT_AT, &beacon, sizeof beacon);
-    if (gossip_level(h->node->gossip) < LEVEL_ANNOUNCED_PORTS || gossip_level(node_wide(h->node)) < LEVEL_ANNOUNCED_PORTS) return count;
     profile_of(h, &profile);
     profile_pack(&profile, &packed);
     pack_number(&packed, (uint64_t)room_intact_ms(h->node));
@@ -143,8 +142,8 @@ static void add_node(struct census_of_nodes *c, const struct member_info *m, con
 static void add_view(void *census, const struct gossip_view *view) {
     struct census_of_nodes *c = census;
     struct beacon b = {0};
-    size_t bytes = view->report_count > SENTINEL_REPORT_AT ? (view->report_count - SENTINEL_REPORT_AT) * sizeof *view->report : 0;
-    if (bytes) memcpy(&b, view->report + SENTINEL_REPORT_AT, bytes < sizeof b ? bytes : sizeof b); /* older releases send less */
+    if (view->report_count < SENTINEL_PROFILE_AT) return;
+    memcpy(&b, view->report + SENTINEL_REPORT_AT, sizeof b);
     for (size_t i = 1; i < c->count; i++) {
         if (c->members[i].id.node != view->node || !is_reached(&c->members[i])) continue;
         if (view->age_ms > VIEW_MS + VIEW_MS_A_MEMBER * (int64_t)c->count) continue;
@@ -242,9 +241,9 @@ enum endpoint_type sentinel_endpoint_type(const struct host *h) {
     return (enum endpoint_type)config_integer(h->config, OPTION_CLUSTER_PREFERRED_ENDPOINT_TYPE);
 }
 
-/* As in Redis, "?" marks a node without a host name. Below format level 3 a node cannot tell its name, so its address stands in. */
+/* As in Redis, "?" marks a node without a host name. */
 const char *sentinel_endpoint(const struct sentinel_node *node, enum endpoint_type type) {
     if (type == ENDPOINT_UNKNOWN) return "";
-    if (type == ENDPOINT_IP || !node->profile.is_known) return node->host;
+    if (type == ENDPOINT_IP) return node->host;
     return *node->profile.hostname ? node->profile.hostname : "?";
 }

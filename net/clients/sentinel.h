@@ -18,7 +18,7 @@ struct host;
 
 /* The numeric fields that a node announces about itself in its gossip report. */
 struct beacon {
-    uint64_t ready_since_ms; /* process start time; 0: the node is not ready, or its release does not report this */
+    uint64_t ready_since_ms; /* process start time; 0: the node is not ready */
     uint64_t port;
     uint64_t ip[2]; /* IPv6, or IPv4 mapped into it; 0: clients use the host of its gossip address */
     uint64_t cluster_port, cluster_tls_port;

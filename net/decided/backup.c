@@ -42,7 +42,6 @@ struct backup {
     int64_t time_ms; /* the last batch's time */
     int64_t next_us, packed_us;
     uint64_t awaiting_leadership, awaited; /* the next generation waits for a snapshot with this entry; 0: no wait */
-    bool is_too_large;
 
     /* A generation whose start takes several objects: first those of `snapshot`, then one with `log`, and finally object 0. */
     struct {
@@ -191,20 +190,6 @@ static bool pack_log(struct backup *b, uint64_t upto, size_t most) {
     return view.epoch == b->epoch && b->index >= view.before && b->batches.len <= OBJECT_PLAIN_BYTES_MAX;
 }
 
-static bool may_use_parts(const struct backup *b) { return gossip_level(b->config.host->node->gossip) >= LEVEL_RAFT_PARTS; }
-
-static bool can_begin_generation(struct backup *b) {
-    uint64_t epoch, index;
-    struct spool *snapshot = voter_snapshot(b->config.voter, &epoch, &index);
-    bool was_too_large = b->is_too_large;
-    b->is_too_large = !may_use_parts(b) && spool_bytes(snapshot) > OBJECT_PLAIN_BYTES_MAX - OBJECT_BYTES;
-    spool_drop(snapshot);
-    b->raft_backup.failures += b->is_too_large;
-    if (b->is_too_large && !was_too_large)
-        log_line(LOG_WARNING, "object store: a copy of more than 4 GiB of decided keys needs format level 3; send ANNEAL UPGRADE");
-    return !b->is_too_large;
-}
-
 /* A generation must start with everything that earlier ones hold. Packing a long Raft log would double its memory, so this waits for a new
  * snapshot instead. The leader's previous generation continues meanwhile. */
 static bool awaits_snapshot(struct backup *b, const struct voter_view *view) {
@@ -218,7 +203,7 @@ static void begin_generation(struct backup *b, const struct voter_view *view, ui
     uint64_t upto = b->leadership && b->index > b->awaited ? b->index : b->awaited;
     b->leadership = 0;
     struct spool *snapshot = voter_snapshot(b->config.voter, &b->epoch, &b->index);
-    bool has_parts = may_use_parts(b) && spool_bytes(snapshot) > b->config.part_bytes;
+    bool has_parts = spool_bytes(snapshot) > b->config.part_bytes;
     bool is_read = !spool_bytes(snapshot) || (read_time(b, snapshot) && (has_parts || pack_snapshot(b, snapshot)));
     if (is_read && b->epoch == view->epoch && pack_log(b, upto, SIZE_MAX)) b->leadership = leadership;
     b->generation = (struct raft_backup_generation){view->lineage, b->index, b->time_ms};
@@ -237,7 +222,7 @@ static bool is_generation_long(const struct backup *b) {
     return percent && b->later_bytes > (uint64_t)option(b, OPTION_REWRITE_MIN_SIZE) && b->later_bytes > b->first_bytes / 100 * percent;
 }
 
-static bool is_held_up(const struct backup *b) { return !b->leadership && (b->awaited || b->is_too_large); }
+static bool is_held_up(const struct backup *b) { return !b->leadership && b->awaited; }
 
 /* No memory limit covers an object's buffer, which takes up to three times its size while it grows. */
 static size_t object_bytes(const struct backup *b) {
@@ -253,11 +238,10 @@ static bool pack_object(struct backup *b, int64_t now_us) {
     if (leads ? b->leadership != begun : !stops) b->leadership = 0;
     if (!leads || b->awaiting_leadership != begun) b->awaited = 0;
     b->awaiting_leadership = begun;
-    b->is_too_large &= leads;
-    if (now_us < b->next_us && !stops && (!leads || b->leadership == begun || b->is_too_large)) return false;
+    if (now_us < b->next_us && !stops && (!leads || b->leadership == begun)) return false;
     if (!is_held_up(b)) b->packed_us = now_us;
     b->next_us = now_us + option(b, OPTION_SEGMENT_INTERVAL_MS) * MS;
-    bool is_due = leads && (!b->leadership || (!stops && is_generation_long(b))) && can_begin_generation(b);
+    bool is_due = leads && (!b->leadership || (!stops && is_generation_long(b)));
     if (!is_due) b->awaited = 0;
     if (is_due && !awaits_snapshot(b, &view))
         begin_generation(b, &view, begun);

@@ -15,7 +15,7 @@ struct backup_config {
     struct store store; /* must have no other user, and ring `waker` when it has an answer */
     struct keyring keys;
     struct waker waker, reader; /* for the threads of backup_step and backup_restore */
-    size_t part_bytes;          /* from format level 3 on, a larger snapshot takes several objects */
+    size_t part_bytes;          /* a larger snapshot takes several objects */
 };
 
 struct backup *backup_new(const struct backup_config *config);

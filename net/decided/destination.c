@@ -85,9 +85,7 @@ static bool has_failed_voter(struct voter_table *t) {
 
 static void put_down_error(const struct host *h, unsigned number, struct buf *out) {
     (void)number;
-    if (gossip_level(h->node->gossip) == LEVEL_FIRST)
-        resp_error(out, "TRYAGAIN decided keys need format level 2; if the cluster is not new, send ANNEAL UPGRADE");
-    else if (has_failed_voter(host_consensus(h)->voter_table))
+    if (has_failed_voter(host_consensus(h)->voter_table))
         resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and no Raft leader is reachable; a voter has a full "
                         "disk or another failure, see ANNEAL VOTERS and its log file");
     else if (!voter_table_lineage(host_consensus(h)->voter_table).id)
@@ -97,12 +95,12 @@ static void put_down_error(const struct host *h, unsigned number, struct buf *ou
         resp_error(out, "TRYAGAIN decided keys need a majority of the voters, and no Raft leader is reachable; see ANNEAL VOTERS");
 }
 
-/* The voters of a new cluster cannot meet before it has its format level. */
+/* The voters of a new cluster may take new_cluster_ms to meet: see gossip_awaits_cluster. */
 static bool is_starting(const struct route_link *l) {
     const struct host *h = l->host;
     int64_t most_us = (config_integer(h->config, OPTION_NEW_CLUSTER_MS) + 1000) * MS;
     return !l->heard_us || atomic_load(&h->loading) ||
-           (gossip_level_may_rise(h->node->gossip) && node_now(h->node).mono_us - h->started.mono_us < most_us);
+           (!voter_table_lineage(host_consensus(h)->voter_table).id && node_now(h->node).mono_us - h->started.mono_us < most_us);
 }
 
 /* The leader reports changes of all keys. */

@@ -252,17 +252,14 @@ static void hold_event(struct host *h, unsigned class, struct bytes stored_name,
     buf_put_bytes(&r->events, item);
 }
 
-static bool logs_events(const struct leadership *r) { return gossip_level(gossip_of(r)) >= LEVEL_VOTER_REPORTS; }
-static bool has_new_classes(const struct leadership *r) {
-    return logs_events(r) && r->host.router->event_classes != r->config.events->classes;
-}
+static bool has_new_classes(const struct leadership *r) { return r->host.router->event_classes != r->config.events->classes; }
 
 static void choose_events(struct leadership *r, int64_t classes) {
     if (atomic_exchange(&r->host.router->event_classes, classes) != classes) events_choose(r->host.events);
 }
 
 static void log_events(struct leadership *r, struct buf *batch) {
-    if (!has_new_classes(r) && !(logs_events(r) && r->host.router->event_classes)) return;
+    if (!has_new_classes(r) && !r->host.router->event_classes) return;
     logged_events_put(batch, r->config.events->classes = r->host.router->event_classes, buf_bytes(&r->events));
 }
 
@@ -418,7 +415,7 @@ static void release(struct leadership *r, uint64_t commit) {
         r->rule_at = 0;
     }
     for (; r->first && r->first->index <= commit; drop_held(r)) {
-        if (logs_events(r)) logged_events_keep(r->config.events, r->first->index, buf_bytes(&r->first->events));
+        logged_events_keep(r->config.events, r->first->index, buf_bytes(&r->first->events));
         send_held(r, r->first);
         r->released = r->first->index;
     }

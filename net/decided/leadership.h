@@ -12,7 +12,7 @@
 #include "net/routing/invalidation/event_backlog.h"
 
 /* Keyspace events of decided keys are in the Raft log, in the batch of their writes. So any leader can send a node the events that it has
- * missed. From format level 3 on. They are the OUTCOME (persist/decided/batch.h) of no process:
+ * missed. They are the OUTCOME (persist/decided/batch.h) of no process:
  *
  *   0 classes item*     items: EVENT and EXPIRED (net/routing/forwarding/protocol.h)
  *

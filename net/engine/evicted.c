@@ -91,10 +91,7 @@ static enum verdict refuse(struct call *call) {
         resp_error(call->out, "TRYAGAIN the value is not in memory, and has not come from the SSD or another node in time; nothing was written");
         return GATE_REFUSE;
     }
-    resp_error(call->out, gossip_level(call->node->gossip) > LEVEL_FIRST
-                              ? "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written"
-                              : "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written. If no node has "
-                                "it, ANNEAL UPGRADE makes the key absent");
+    resp_error(call->out, "TRYAGAIN the old value was evicted here, and no other node has sent it in time; nothing was written");
     return GATE_REFUSE;
 }
 

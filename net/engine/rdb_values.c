@@ -18,20 +18,6 @@ bool dump_value(const struct rdb_key *key, enum dump_reader reader, struct buf *
     return true;
 }
 
-#define LEVEL_POLL_US 20000
-static const struct wait_reason LEVEL = {.name = "format level", .in_handler = true};
-
-/* A new node is at format level 1 for a few seconds, which should not fail its first clients. */
-bool call_may_expire_fields(struct call *call, const struct shard *shard) {
-    bool may_rise = gossip_level_may_rise(call->node->gossip); /* read first, since it turns false once the level has risen */
-    if (shard_level(shard) >= LEVEL_LIFETIMES) return true;
-    if (may_rise && call->session && !call->in_transaction)
-        call_park(call, &LEVEL, call->mono_us + LEVEL_POLL_US);
-    else
-        resp_error(call->out, "ERR fields can only expire after ANNEAL UPGRADE");
-    return false;
-}
-
 struct reading {
     struct call *call;
     size_t work; /* see reply_limit_reserve */
@@ -90,7 +76,7 @@ void restore_groups(const struct call *call, const struct place *to, const struc
 void restore_element(const struct call *call, const struct place *to, enum key_type type, const struct rdb_element *e) {
     uint8_t score[SCORE_BYTES_MAX];
     int64_t at_ms = e->expires_ms;
-    assert(!at_ms || (type == KEY_HASH && shard_level(to->shard) >= LEVEL_LIFETIMES));
+    assert(!at_ms || type == KEY_HASH);
     if (type == KEY_STRING)
         shard_set(to->shard, to->ref, e->name, false, call->now_ms);
     else if (type == KEY_LIST)

@@ -12,9 +12,6 @@ enum dump_reader { DUMP_FOR_REDIS, DUMP_FOR_NODES };
 bool dump_value(const struct rdb_key *key, enum dump_reader reader, struct buf *out) MUST_CHECK;
 /* False: an error was appended. Else the caller frees the value, and passes *work to reply_limit_release. */
 bool restore_read(struct call *call, struct bytes dump, struct rdb_value *value, size_t *work) MUST_CHECK;
-/* Ask before writing a field with an expiry: nodes of format level 1 would show it for ever. False: the command waits for the level of a
- * new node, or an error was appended. */
-bool call_may_expire_fields(struct call *call, const struct shard *shard) MUST_CHECK;
 /* Replaces place->key. If the expiry has passed, the key is only removed. */
 void restore_value(struct call *call, struct place *place, const struct rdb_value *value, int64_t at_ms);
 void restore_element(const struct call *call, const struct place *to, enum key_type type, const struct rdb_element *e);

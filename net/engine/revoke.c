@@ -101,8 +101,7 @@ bool place_refuses_write(const struct call *call, const struct place *place) {
 /* The source of an import may write a key again that it has deleted. A logout by a client holds, and the import counts the error. */
 static bool admits_import(struct call *call, const struct place *place) {
     if (!place_is_revoked(call, place)) return true;
-    if (gossip_level(host_front(call->session->host)->node->gossip) >= LEVEL_UNREVOKE)
-        shard_unrevoke_imported(place->shard, place->ref, call->now_ms);
+    shard_unrevoke_imported(place->shard, place->ref, call->now_ms);
     return !place_is_revoked(call, place) || call_fail(call, "REVOKED the key is revoked here; see REVOCATIONS");
 }
 

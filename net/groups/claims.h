@@ -17,7 +17,7 @@
  *       2      2     73      no
  *       3      0     74      no      b has the slot
  *
- * From format level 3 on, a migration can be cancelled. It stops, and a **return** brings back the shards below `end`:
+ * A migration can be cancelled. It stops, and a **return** brings back the shards below `end`:
  *
  *       2      1     72      no      cancelled: no further shard moves to b
  *       3      0      0      no      it returns from b to a, with end 1. No key has moved by this step
@@ -31,7 +31,7 @@
  *   ranges := count (last-slot owner to epoch done ballot state coordinator [end])*       packed as core/pack.h says
  *   state  := frozen + 8 * course
  *   frozen := 0 | span_log + 1
- *   drained := count name*       from level 3 on */
+ *   drained := count name* */
 #ifndef ANNEAL_NET_GROUPS_CLAIMS_H
 #define ANNEAL_NET_GROUPS_CLAIMS_H
 
@@ -50,7 +50,7 @@ struct claim {
     uint64_t ballot;      /* identifies the last attempt to move a shard. After the migration: a time later than its writes, or 0 */
     bool is_frozen;       /* the attempt to move shard `done` has not ended */
     uint64_t coordinator; /* the node that runs that attempt */
-    unsigned span_log;    /* a frozen attempt has 2^span_log shards from `done` on; above 0 only from format level 3 on */
+    unsigned span_log;    /* a frozen attempt has 2^span_log shards from `done` on */
     enum course course;
     uint32_t end; /* for a return: `to` has kept the shards from this one on */
 };
@@ -93,7 +93,7 @@ struct map {
         uint64_t stamp;        /* 0: there is no plan */
         uint64_t limit;        /* bytes a second; 0: as the option says */
         struct ranges targets; /* the planned owners */
-        struct buf drained;    /* packed; empty in a plan from below level 3 */
+        struct buf drained;    /* packed; empty in a stored plan of release 0.2.0 */
     } plan;
 };
 

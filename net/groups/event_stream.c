@@ -28,9 +28,7 @@ struct event_stream {
     int64_t refresh_us;
 };
 
-static bool keeps_backlog(const struct host *h) {
-    return (events_chosen(h) | routing_event_classes(h)) & CURSOR_CLASSES && gossip_level(node_wide(h->node)) >= LEVEL_FORWARD_REPORTS;
-}
+static bool keeps_backlog(const struct host *h) { return (events_chosen(h) | routing_event_classes(h)) & CURSOR_CLASSES; }
 
 static uint64_t source_of(const struct node *node, uint32_t shard, uint32_t replica) {
     struct replica_id id = replicas_id(node->replicas, replica);

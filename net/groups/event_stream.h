@@ -4,8 +4,7 @@
  * backlog of its events, with the counters of the shard's version vector that each has raised. A downstream gets these counters as its
  * cursor (net/routing/invalidation/event_backlog.h), and shows it to its next serving node. That node sends the events which the cursor does not cover.
  *
- * All events of one delta have the same counters. So they are repeated if the cursor covers only a part of that delta.
- * Cursors need format level 3. */
+ * All events of one delta have the same counters. So they are repeated if the cursor covers only a part of that delta. */
 #ifndef ANNEAL_NET_GROUPS_EVENT_STREAM_H
 #define ANNEAL_NET_GROUPS_EVENT_STREAM_H
 

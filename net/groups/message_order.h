@@ -1,4 +1,4 @@
-/* Keeps a message of PUBLISH behind the writes that its node has answered before it, in any group. From format level 3 on.
+/* Keeps a message of PUBLISH behind the writes that its node has answered before it, in any group.
  *
  *     publisher's node      b1 (took the write)      b2 (serves the reads)      subscriber's node
  *     SET -----------------> replicates ------------>

@@ -16,7 +16,6 @@ static void add_node(struct group_line *l, const struct roster_node *f) {
     l->nodes++;
     if (!roster_node_has(f, ANNOUNCEMENT_LOADED)) return;
     l->nodes_up++;
-    l->is_leveled &= roster_node_has(f, ANNOUNCEMENT_LEVELED);
     l->keys = p->keys > l->keys ? p->keys : l->keys;
     l->bytes = p->bytes > l->bytes ? p->bytes : l->bytes;
     if (*p->obstacle) memcpy(l->obstacle, p->obstacle, sizeof l->obstacle);
@@ -34,8 +33,8 @@ void overview_take(struct group_state *g, struct overview *o) {
     o->lines = mem_zero(o->count + 1, sizeof *o->lines);
     for (size_t i = 0; i < o->count; i++) {
         struct group_line *l = &o->lines[i];
-        *l = (struct group_line){names[i], group_is(&names[i], &g->slot_map->names[GROUP_OWN]), plan_share(&o->map, &names[i]),
-                                 .is_leveled = true};
+        *l = (struct group_line){
+            .name = names[i], .is_own = group_is(&names[i], &g->slot_map->names[GROUP_OWN]), .share = plan_share(&o->map, &names[i])};
         l->slots_left = plan_slots_left(&o->map, &names[i], g->slot_map->node->shard_count);
         ROSTER_EACH (f, &o->nodes)
             if (group_is(&f->group, &names[i])) add_node(l, f);

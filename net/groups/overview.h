@@ -11,7 +11,6 @@ struct group_line {
     struct share share;
     unsigned slots_left;           /* see plan_slots_left */
     size_t nodes, nodes_up;        /* up: reachable, with its data loaded */
-    bool is_leveled;               /* all nodes that are up have the format level for migration */
     uint64_t keys, bytes;          /* the maximum over its nodes */
     const char *state;             /* serving, giving, taking, empty, or down */
     char obstacle[OBSTACLE_BYTES]; /* why its slots do not move; "": no known reason */

@@ -23,7 +23,7 @@ struct takers {
 void plan_rebalance(struct map *m, const struct takers *takers, uint64_t stamp, uint64_t limit);
 /* Sets a plan that leaves each slot where its last complete migration has put it. Returns how many slots go back. */
 unsigned plan_cancel(struct map *m, uint32_t shards, uint64_t stamp, uint64_t limit);
-/* A plan remembers the drained groups, since new ones are just as empty. Only from format level 3 on. */
+/* A plan remembers the drained groups, since new ones are just as empty. */
 void plan_set_drained(struct map *m, const struct group_id *groups, size_t count);
 bool plan_has_drained(const struct map *m, const struct group_id *group);
 /* The group that has the slot when its migration is over, if it is in one. */

@@ -71,10 +71,8 @@ void roster_post(struct roster *r, const struct announcement *own) {
     pack_text(&out, bytes_str(own->obstacle));
     pack_number(&out, own->quit_count);
     for (size_t i = 0; i < own->quit_count; i++) pack_number(&out, own->quits[i]);
-    if (own->has_details) {
-        capacity_pack(&own->capacity, &out);
-        profile_pack(&own->profile, &out);
-    }
+    capacity_pack(&own->capacity, &out);
+    profile_pack(&own->profile, &out);
     gossip_announce(node_wide(r->node), TOPIC_GROUPS, buf_bytes(&out));
     buf_fini(&out);
 }
@@ -90,11 +88,8 @@ static bool announcement_unpack(struct bytes packed, struct announcement *p) {
         p->obstacle[i] = (char)(obstacle.data[i] < ' ' ? '?' : obstacle.data[i]);
     p->quit_count = unpack_at_most(&u, ANNOUNCEMENT_QUITS);
     for (size_t i = 0; i < p->quit_count; i++) p->quits[i] = unpack_number(&u);
-    p->has_details = unpack_more(&u);
-    if (p->has_details) {
-        capacity_unpack(&u, &p->capacity);
-        profile_unpack(&u, &p->profile);
-    }
+    capacity_unpack(&u, &p->capacity);
+    profile_unpack(&u, &p->profile);
     return !u.bad;
 }
 

@@ -2,7 +2,7 @@
  *
  *   announcement := flags view group-view map-hash map-weight holders keys bytes beacon(6) obstacle count quit* [capacity profile]
  *
- * It is packed as core/pack.h says. The last two parts are sent from format level 3 on.
+ * It is packed as core/pack.h says.
  *
  * Threads: any. */
 #ifndef ANNEAL_NET_GROUPS_ROSTER_H
@@ -24,10 +24,10 @@ enum announcement_flag {
     ANNOUNCEMENT_SERVES = 4,    /* the node also has a slot map, and takes forwarded requests */
     ANNOUNCEMENT_READY = 8,     /* see ready_why_not */
     ANNOUNCEMENT_HAS_KEYS = 16, /* the node has keys from before the first map, or members without a group that may take some */
-    ANNOUNCEMENT_UNSURE = 32,   /* the node has just started, and an older cluster may yet find it */
-    ANNOUNCEMENT_LEVELED = 64,  /* the node's group has the format level that slot migration needs */
+    ANNOUNCEMENT_UNSURE = 32,   /* see gossip_awaits_cluster */
+    ANNOUNCEMENT_LEVELED = 64,  /* always set, except by release 0.5.0 at format level 1, which cannot migrate slots */
     ANNOUNCEMENT_EVICTS = 128,
-    ANNOUNCEMENT_SMALLER = 4096,     /* a larger member of the group keeps the keys that the node evicts. From format level 3 on */
+    ANNOUNCEMENT_SMALLER = 4096,     /* a larger member of the group keeps the keys that the node evicts */
     ANNOUNCEMENT_PERSISTS = 1 << 13, /* the node has a write-ahead log, `save` or an object store */
     ANNOUNCEMENT_VOLATILE = 1 << 14, /* the node has no persistence, and no checkpoint */
     ANNOUNCEMENT_ORPHANS = 1 << 15,  /* the node has found keys of other groups */
@@ -36,7 +36,7 @@ enum announcement_flag {
     ANNOUNCEMENT_SETTLED = 1 << 21,  /* the node needs no migration tombstones (migration/returns.c) */
 };
 
-/* How much data a node has and can hold. From format level 3 on, its announcement says so.
+/* How much data a node has and can hold. Its announcement says so.
  *
  *   capacity := maxmemory ssd decided bytes evicts count (slot bytes)*        packed as core/pack.h says */
 
@@ -67,7 +67,6 @@ struct announcement {
     char obstacle[OBSTACLE_BYTES]; /* why the slot migration that the node coordinates is stalled */
     size_t quit_count;
     uint64_t quits[ANNOUNCEMENT_QUITS]; /* ballots that the node will never commit */
-    bool has_details;                   /* the next two fields were sent */
     struct capacity capacity;
     struct profile profile;
 };

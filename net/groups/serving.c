@@ -78,8 +78,7 @@ static void tell_change(struct downstream *peer, const struct bytes *key) {
 static void on_invalidation(void *downstream, struct bytes message) {
     struct downstream *peer = downstream;
     if (message.len == sizeof(uint64_t)) {
-        if (gossip_level(node_wide(peer->listener->host->node)) >= LEVEL_FORWARD_REPORTS)
-            memcpy(&served(peer)->writer, message.data, message.len);
+        memcpy(&served(peer)->writer, message.data, message.len);
         return;
     }
     reply_take_line(&message);
@@ -153,7 +152,7 @@ static void answer_awaits(struct serving *g, struct downstream *peer, int64_t no
 }
 
 static void tell_token(struct serving *g, struct downstream *peer) {
-    if (!served(peer)->has_written || gossip_level(mesh_of(g)) < LEVEL_FORWARD_REPORTS) return;
+    if (!served(peer)->has_written) return;
     struct gossip_token token = sent_messages_own_token(host_group(g->host)->sent_messages);
     pack_number(&peer->stale, ITEM_WROTE);
     token_pack(&peer->stale, &token);

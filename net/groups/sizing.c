@@ -31,7 +31,7 @@ static uint64_t reach_of(const struct capacity *c, uint64_t bytes_a_key) {
 
 /* A node that is down counts with its last announcement. */
 static const struct capacity *capacity_in(const struct roster_node *f, const struct group_id *group) {
-    return group_is(&f->group, group) && f->announcement.has_details ? &f->announcement.capacity : NULL;
+    return group_is(&f->group, group) && f->announcement.flags & ANNOUNCEMENT_POSTED ? &f->announcement.capacity : NULL;
 }
 
 /* A node that cannot evict holds all values, so the smallest of these sets the room. If all nodes evict, the largest does. */

@@ -189,7 +189,7 @@ static size_t put_batch(const struct client *c, struct buf *out) {
     pack_number(out, count);
     size_t head_bytes = out->len;
     for (const struct forwarded *e = c->sender.open; e; e = e->later) buf_put_bytes(out, buf_bytes(&e->bytes));
-    if (c->bytes > SHORT_BYTES && upstream_revision(c->all->host->upstream)) commands_compress(out, out->len - head_bytes);
+    if (c->bytes > SHORT_BYTES) commands_compress(out, out->len - head_bytes);
     return count;
 }
 

@@ -70,13 +70,6 @@ enum upstream_stage upstream_stage(const struct upstream *u) { return u->stage; 
 uint64_t upstream_connection(const struct upstream *u) { return u->connection; }
 void upstream_beat_within(struct upstream *u, int64_t stale_ms) { u->stale_ms = min_i64(stale_ms, INT32_MAX); }
 
-unsigned upstream_revision(struct upstream *u) {
-    pthread_mutex_lock(&u->lock);
-    unsigned revision = u->channel.revision;
-    pthread_mutex_unlock(&u->lock);
-    return revision;
-}
-
 static void unlock_and_ring(struct upstream *u) {
     struct waker waker = u->driver.waker;
     pthread_mutex_unlock(&u->lock);

@@ -39,7 +39,6 @@ enum upstream_stage { UPSTREAM_CONNECTING, UPSTREAM_ONLINE, UPSTREAM_OFFLINE };
 void *upstream_state(const struct upstream *u, enum leaf_service service);
 enum upstream_stage upstream_stage(const struct upstream *u);
 uint64_t upstream_connection(const struct upstream *u);            /* a new number for each greeted connection; 0: there is none */
-unsigned upstream_revision(struct upstream *u);                    /* the protocol revision of the connected member */
 bool upstream_tag_seed(struct upstream *u, struct hash_seed *out); /* false: the member has not sent the seed */
 /* Copies the frame. False: that connection has ended. */
 bool upstream_send(struct upstream *u, uint64_t connection, enum leaf_service service, enum leaf_lane lane, struct bytes frame);

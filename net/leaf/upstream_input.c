@@ -44,7 +44,7 @@ static void set_rights(struct upstream *u, struct user *user, uint64_t cluster) 
 
 /* --------------------------------------------------------------- the login */
 
-/* Three rows need the words behind the code, since Redis and earlier releases send no code of their own for these cases. */
+/* Two rows need the words behind the code, since these cases have no code of their own. */
 static const struct refusal {
     const char *reply, *why;
     bool denies_user;
@@ -54,7 +54,6 @@ static const struct refusal {
     {"-NOAUTH", "it needs a password; set upstream-user and upstream-password-file", true},
     {"-NOPERM", "upstream-user may not run ANNEAL LEAF; add +anneal|leaf to its rules on the members", true},
     {"-ERR unknown command", "it does not know the command ANNEAL; a leaf needs a member of an anneal cluster", false},
-    {"-ERR unknown subcommand", "its release serves no leaves; upgrade it to 0.3.0 or later", false},
 };
 
 /* One member may be misconfigured, and one address may stand for many members. So only several rounds of nothing but refusals show that
@@ -120,13 +119,17 @@ static void take_greeting(struct upstream *u, struct unpacker *frame) {
     int64_t cluster_ms = link_number(frame);
     struct user *user = take_rights(u, frame);
     if (!user) return;
+    if (!link_has_revision(frame)) {
+        user_drop(user);
+        upstream_leave(u, "it runs a release before 0.5.0; upgrade the members to 0.5.0 first");
+        return;
+    }
     config_follow(u->host->config, OPTION_DATABASES,
                   (int64_t)min_u64(max_u64(databases, 1), (uint64_t)option_table[OPTION_DATABASES].most));
     set_rights(u, user, cluster);
     pthread_mutex_lock(&u->lock);
     u->status.round_trip = (upstream_now_us(u) - u->dialled.dialled_us) / 2; /* TCP's handshake, and the login */
-    u->channel.revision = link_revision(frame);
-    struct bytes name = unpack_more(frame) ? unpack_text(frame) : bytes_str(u->host->node->cluster_name);
+    struct bytes name = unpack_text(frame);
     u->has_tag_seed = !frame->bad && cluster == hash_content(name, LEAF_PROTOCOL);
     if (u->has_tag_seed) u->tag_seed = cluster_seed(name);
     u->connection = ++u->status.connections;

@@ -213,7 +213,6 @@ struct archiver *archiver_open(struct host *host, const char *dir, const char *c
     config.changed = node_read_shard;
     config.stream_closed = node_was_closed;
     config.stream_taken = node_was_reverted;
-    config.level_found = node_found_level;
     config.disk_data_checked = node_judged;
     if (!r->past.submit) config.members_read = node_heard_members; /* a new cluster does not wait for the members of the old one */
     config.all_read = finish_shedding;

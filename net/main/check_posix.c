@@ -14,7 +14,7 @@
 
 #include "core/os_posix.h"
 #include "core/text.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "net/clients/user_files.h"
 #include "net/leaf/driver_posix.h"
 #include "net/main/archiver_posix.h"
@@ -113,8 +113,8 @@ static bool check_header(struct app *a, const char *dir, const char *path) {
     unsigned level = was_read ? keeper_header_level(bytes_str(header)) : 0;
     buf_printf(&own, KEEPER_HEADER, level, cluster, (unsigned)config_integer(a->config, OPTION_SHARDS));
     bool good =
-        !level || (level <= LEVEL_HIGHEST && text_take_prefix(&(struct bytes){(const uint8_t *)header, strlen(header)}, buf_bytes(&own)));
-    if (level > LEVEL_HIGHEST)
+        !level || (level <= FORMAT_LEVEL && text_take_prefix(&(struct bytes){(const uint8_t *)header, strlen(header)}, buf_bytes(&own)));
+    if (level > FORMAT_LEVEL)
         buf_printf(&a->error, "%s has format level %u, which needs a newer release", path, level);
     else if (!good)
         buf_printf(&a->error, "the files in %s are of \"%.*s\": set cluster-name and shards to that, or use an empty dir", dir,

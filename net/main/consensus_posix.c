@@ -64,12 +64,12 @@ static bool put(struct raft_backup *home, uint32_t number, struct buf *body, str
     return true;
 }
 
-/* The copy is one generation, whose object 0 is written last. Below format level 3 that object holds all batches. */
+/* The copy is one generation, whose object 0 is written last. */
 static bool copy_objects(struct app *a, struct raft_backup *past, struct raft_backup_reading *r, struct raft_backup *home,
                          struct patience *p) {
     struct buf body = {0};
     uint32_t count = 0;
-    bool goes_on = true, has_parts = gossip_level(a->node->gossip) >= LEVEL_RAFT_PARTS;
+    bool goes_on = true;
     for (bool is_done = false; goes_on && !is_done;) {
         r->allows_loss = config_bool(a->host.config, OPTION_RESTORE_ALLOW_LOSS);
         is_done = raft_backup_read(past, r);
@@ -79,11 +79,7 @@ static bool copy_objects(struct app *a, struct raft_backup *past, struct raft_ba
         }
         bool can_join = raft_backup_has_batches(buf_bytes(&body)) && raft_backup_has_batches(buf_bytes(&r->batches));
         size_t joined = body.len + r->batches.len;
-        has_parts |= !can_join;
-        if (has_parts && body.len && (!can_join || joined > RAFT_BACKUP_PART_BYTES)) goes_on = put(home, ++count, &body, p);
-        if (!has_parts && joined > OBJECT_PLAIN_BYTES_MAX)
-            goes_on =
-                BUF_FAIL(&a->error, "more than 4 GiB of decided keys and their writes need format level 3, or an earlier restore-to: ");
+        if (body.len && (!can_join || joined > RAFT_BACKUP_PART_BYTES)) goes_on = put(home, ++count, &body, p);
         buf_pour(&r->batches, &body);
     }
     if (goes_on && r->number && count) {

@@ -210,8 +210,6 @@ bool start_node(struct app *a) {
     config.gossip.join_patience_ms = config_integer(a->config, OPTION_JOIN_PATIENCE_MS);
     config.gossip.join_follows_progress = !config_is_set(a->config, OPTION_JOIN_PATIENCE_MS);
     config.gossip.is_vacant = peering_is_vacant;
-    config.gossip.level = LEVEL_FIRST;
-    config.gossip.founds = true;
     config.gossip.new_cluster_ms = config_integer(a->config, OPTION_NEW_CLUSTER_MS);
     config.gossip.wake = on_wake;
     config.gossip.flushed_by_writers = true;

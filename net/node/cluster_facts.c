@@ -137,7 +137,7 @@ struct finding {
     bool is_settled;
 };
 
-/* A stamp is valid only with a matching text. A node of an earlier release may have changed the text alone. */
+/* A stamp is valid only with a matching text. A node without a group may have changed the text alone. */
 static struct finding find(struct fact_set *b, struct bytes name) {
     struct text t = find_text(b, name);
     struct stamp seen = shown(b, t);
@@ -251,10 +251,7 @@ void fact_set_close(struct fact_set *b) {
 
 /* ----------------------------------------------------------------- commands */
 
-/* At format level 1 a member may run a release that writes no stamps, and a floor would delete its writes. */
-static bool takes_stamps(struct fact_set *b) {
-    return (b->node->mesh && gossip_level(b->node->gossip) > LEVEL_FIRST) || fact_set_is_marked(b);
-}
+static bool takes_stamps(struct fact_set *b) { return b->node->mesh || fact_set_is_marked(b); }
 
 static void note_end(struct fact_set *b, struct bytes name, uint64_t clock, struct buf *news) {
     write_stamp(b, name, (struct stamp){.clock = clock});

@@ -268,7 +268,7 @@ static void count_writes(const struct node *node, struct vclock *out) {
 void dropped_data_before_reset(struct dropped_data *s) {
     struct node *node = s->node;
     struct vclock writes = {0};
-    bool has_level = gossip_level(node->gossip) >= LEVEL_GRACE, sifts = has_level && !resync_went_on_alone(node->gossip);
+    bool sifts = !resync_went_on_alone(node->gossip);
     if (!s->carried) s->carried = mem_zero(node->shard_count, sizeof *s->carried);
     save_keys(s);
     count_writes(node, &writes);
@@ -277,7 +277,7 @@ void dropped_data_before_reset(struct dropped_data *s) {
         shard_lock(k.shard);
         shard_scan_revocations(k.shard, 0, SIZE_MAX, keep_revocation, &k);
         if (i == node->purges.shard) keep_purges(&k, node_now(node).wall_ms);
-        if (has_level && resync_was_member(node->gossip)) deleted_note(&k.to->deleted, k.shard);
+        if (resync_was_member(node->gossip)) deleted_note(&k.to->deleted, k.shard);
         if (resync_was_reverted(node->gossip)) deleted_spare_own(&k.to->deleted, k.shard, k.shared);
         shard_unlock(k.shard);
     }

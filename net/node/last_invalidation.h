@@ -35,7 +35,7 @@ void last_invalidation_flushed(struct node *node, uint32_t shard);
 /* Deletes the cache entries that an invalidation has missed because their tag's set lagged (lattice/invalidation/cache_keys.h). Such an entry may
  * have come in time itself, in another shard or group.
  *
- * Other groups get the entries' hashes in announcements, which nodes of 0.4.0 ignore:
+ * Other groups get the entries' hashes in announcements:
  *
  *   TOPIC_MISSED_ENTRIES := (shard key-hash before-ms)*        packed as core/pack.h says
  *

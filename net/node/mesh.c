@@ -1,7 +1,6 @@
 #include "net/node/mesh.h"
 
 #include "core/log.h"
-#include "gossip/members/levels.h"
 #include "gossip/replication/grace.h"
 #include "net/node/record_file.h"
 
@@ -34,10 +33,6 @@ enum status node_forget(struct node *node, uint64_t id) {
     /* The mesh may see the member as down a heartbeat later, and migrations would then still wait for it. */
     if (in_group == STATUS_OK && in_mesh == STATUS_ERR_BUSY) gossip_forget_suspect(node->mesh->gossip, id);
     return in_group == STATUS_OK ? STATUS_OK : in_mesh;
-}
-
-enum status node_upgrade(struct node *node, struct buf *why) {
-    return node->mesh ? gossip_upgrade_groups(node->gossip, node->mesh->gossip, why) : gossip_upgrade(node->gossip, why);
 }
 
 /* Only the frame counters are summed. The other counters describe this node's data. */

@@ -16,7 +16,6 @@ enum keyring_change node_set_keys(struct node *node, const struct keyring *keys)
 void node_pause(struct node *node, bool pause);
 void node_leave(struct node *node);
 enum status node_forget(struct node *node, uint64_t id) MUST_CHECK;
-enum status node_upgrade(struct node *node, struct buf *why) MUST_CHECK;
 void node_gossip_stats(struct node *node, struct gossip_stats *out);
 
 /* The file anneal-mesh has the member table of the mesh, as one record (persist/disk/journal.h). With it, a node that restarts finds the

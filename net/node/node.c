@@ -197,12 +197,6 @@ static void store_retired(void *self) {
     if (archive) archive_save(archive);
 }
 
-static void keep_level(void *self, unsigned level) {
-    struct node *node = self;
-    if (node->keeper) keeper_raise(node->keeper, level);
-    if (node->archive) archive_raise(node->archive, level);
-}
-
 void node_hear_posts(struct node *node, const struct post_listener *listener) {
     atomic_store(&node->post_listener, listener);
     if (node->mesh) atomic_store(&node->mesh->post_listener, listener);
@@ -214,7 +208,6 @@ void node_keep(struct node *node, struct keeper *keeper, bool recovered) {
     if (!keeper && node->tier) tier_release_persistence(node->tier);
     find_databases(node);
     if (recovered) last_invalidation_recover(node);
-    if (keeper) gossip_level_found(node->gossip, keeper_level(keeper));
     if (keeper) (recovered ? gossip_recovered : gossip_recovered_empty)(node->gossip, keeper_members_found(keeper));
     if (keeper && node->mesh) mesh_file_read(node);
 }
@@ -259,7 +252,6 @@ void node_read_shard(void *self, uint32_t shard) { gossip_shard_changed(((struct
 
 void node_was_closed(void *self, struct replica_id id) { gossip_declared_gone(((struct node *)self)->gossip, id); }
 void node_was_reverted(void *self) { gossip_reverted(((struct node *)self)->gossip); }
-void node_found_level(void *self, unsigned level) { gossip_level_found(((struct node *)self)->gossip, level); }
 void node_heard_members(void *self, struct bytes table) {
     if (atomic_load(&((struct node *)self)->room.replays)) shedding_read_members(self, table);
     gossip_add_members(((struct node *)self)->gossip, table);
@@ -314,7 +306,6 @@ static struct gossip *start_gossip(struct node *node, const struct node_config *
     gossip.applied.resetting = keep_resetting;
     gossip.applied.reset = keep_reset;
     gossip.applied.members = keep_members;
-    gossip.applied.level = keep_level;
     gossip.retire = (struct retire_config){config->gossip.retire.after_ms, secure, logs, store_step, store_retired};
     gossip.applied.self = node;
     gossip.self = self;
@@ -353,7 +344,8 @@ static struct node *make(const struct node_config *config) {
     node->shards = mem_zero(config->shards, sizeof *node->shards);
     node->ties = ties_new(node->shards, config->shards, locks_for_ties(node));
     struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
-                                 &node->purges, config->large, &node->new_keys, &node->room.heat, node->ties, &node->cache_keys};
+                                 &node->purges, config->large, &node->new_keys, &node->room.heat, node->ties, &node->cache_keys,
+                                 config->has_raft_format};
     node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
     lanes_init(&node->removals.lanes, REMOVAL_END);
@@ -383,8 +375,6 @@ static struct node *make_mesh(const struct node_config *of_group, struct queues 
     config.gossip.queues = queues;
     config.gossip.transport = of_group->mesh_transport;
     config.gossip.keys.tag = gossip_mesh_tag(config.cluster_name, of_group->shards);
-    if (config.gossip.level < LEVEL_SECOND) config.gossip.level = LEVEL_SECOND; /* no release has a mesh at the first level */
-    config.gossip.founds = false;
     config.gossip.gone_ms = INT64_MAX;
     config.gossip.replaced_ms = config.gossip.retire.after_ms = 0;
     return make(&config);

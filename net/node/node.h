@@ -30,6 +30,7 @@ struct node_config {
     uint32_t large;           /* as in struct shard_config; the simulator makes it small */
     uint64_t removal_bytes;   /* memory for the log of recent removals; 0: they are neither logged nor counted */
     struct node *front;       /* for the decided keys: the node that counts their removals */
+    bool has_raft_format;     /* as in struct shard_config */
     uint64_t log_bytes_max;   /* memory for the logs of recent writes, of all shards together */
     /* node_new fills in the clock, replicas, shards, self and the keyring's tag. Without keys, frames are encrypted with a key that is no
      * secret. */
@@ -158,7 +159,6 @@ void node_reads_shard(void *node, uint32_t shard);        /* archive_config.chan
 void node_read_shard(void *node, uint32_t shard);         /* archive_config.changed */
 void node_was_reverted(void *node);                       /* archive_config.stream_taken */
 void node_heard_members(void *node, struct bytes table);  /* archive_config.members_read */
-void node_found_level(void *node, unsigned level);        /* archive_config.level_found */
 void node_was_closed(void *node, struct replica_id self); /* archive_config.stream_closed */
 void node_judged(void *node);                             /* archive_config.disk_data_checked */
 bool node_has_disk(void *self); /* it keeps a log or checkpoints */

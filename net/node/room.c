@@ -137,7 +137,8 @@ void room_watch_use(struct node *node, uint32_t index) {
     if (!atomic_load_explicit(&node->room.watched, memory_order_relaxed)) return;
     unsigned traits = gossip_company_traits(node->gossip);
     enum company company = gossip_company(node->gossip);
-    bool tells = (traits & (COMPANY_ALL_EVICT | COMPANY_UNMET) || company == COMPANY_CUT_OFF) && traits & COMPANY_PEERS && gossip_level(node->gossip) > LEVEL_FIRST;
+    bool cluster_may_delete_keys = traits & (COMPANY_ALL_EVICT | COMPANY_UNMET) || company == COMPANY_CUT_OFF;
+    bool tells = traits & COMPANY_PEERS && cluster_may_delete_keys;
     bool hears = company != COMPANY_ALONE && (company != COMPANY_HEARD || traits & COMPANY_UNMET); /* a new member may be no larger */
     /* Hash tags may put most keys into one shard, which a random choice seldom finds. */
     if (shard_resident_count(shard) > 2 * shard_resident_count(node->shards[atomic_load(&node->room.coldest)])) atomic_store(&node->room.coldest, index);

@@ -106,7 +106,7 @@ static void run_across_groups(struct call *call, const struct location *where, u
     session_routing(s)->map_changes = changes;
     if (split_is_by_key(call->command->split)) {
         multi_key_begin(call);
-    } else if (call->command->split && cross_rename_is_available(s->host)) {
+    } else if (call->command->split) {
         wait_restart(s, NULL);
         advance_rename(call);
     } else if (call_is_exec(call) && split_exec_is_allowed(s) && !where->fans_out && !where->key_groups.has_wild_pattern) {

@@ -92,17 +92,12 @@ void archive_free_vectors(struct archive *a, struct vclock *vectors) {
     mem_free(vectors);
 }
 
-static void follow_level(struct archive *a, const struct object *object) {
-    if (object->level > atomic_load(&a->level) && a->config.level_found) a->config.level_found(a->config.arg, object->level);
-}
-
 static bool has_opened(struct archive *a, const char *key, enum object_kind kind, const struct object *out, enum status status) {
     if (status == STATUS_OK && out->kind != kind) status = STATUS_ERR_MALFORMED;
-    if (status == STATUS_OK) follow_level(a, out);
     if (status == STATUS_OK) return true;
-    if (status == STATUS_ERR_VERSION && out->level > LEVEL_HIGHEST && (out->cluster == a->config.keys.tag || archive_phase(a) != ARCHIVE_STREAMING)) {
+    if (status == STATUS_ERR_VERSION && out->level > FORMAT_LEVEL && (out->cluster == a->config.keys.tag || archive_phase(a) != ARCHIVE_STREAMING)) {
         archive_stop(a, "%s was written by a newer version of anneal: it has format level %u, and this release reads levels %d to %d", key, out->level,
-                     LEVEL_FIRST, LEVEL_HIGHEST);
+                     FORMAT_LEVEL_OLDEST, FORMAT_LEVEL);
     } else if (archive_phase(a) == ARCHIVE_STREAMING) { /* a node that already works does not stop because of one object */
         archive_log_failure(a, "%s cannot be read: %s", key, status_text(status));
         archive_count(a, read_damaged, 1);
@@ -130,7 +125,6 @@ bool archive_open_text(struct archive *a, struct fetch *f, enum object_kind kind
 bool archive_read_head(struct archive *a, const char *key, const struct object *object, struct segment_head *out) {
     struct replica_id writer;
     uint64_t number;
-    follow_level(a, object);
     if (object->kind != OBJECT_SEGMENT || segment_head_read(object->head, a->config.replicas, out) != STATUS_OK) return false;
     if (out->shard_count == a->config.shard_count && layout_read_segment_key(bytes_str(key), &writer, &number) &&
         replica_id_compare(writer, out->writer) == 0 && number == out->number)
@@ -161,7 +155,6 @@ struct archive *archive_new(const struct archive_config *config) {
     struct archive *a = mem_zero(1, sizeof *a);
     size_t words = (config->shard_count + 63) / 64;
     a->config = *config;
-    a->level = shard_level(config->shards[0]);
     a->shards = (struct replay){config->shards, config->shard_count, config->replicas, config->values, config->long_bytes, true};
     a->source = config->source.store.submit ? &a->config.source.store : &a->config.store;
     lanes_init(&a->dirty, words);
@@ -252,12 +245,6 @@ void archive_members(struct archive *a, struct bytes table) {
     buf_set(&a->members, table);
     a->members_new = true;
     pthread_mutex_unlock(&a->lock);
-}
-
-void archive_raise(struct archive *a, unsigned level) {
-    if (level <= atomic_load(&a->level)) return;
-    atomic_store(&a->level, level);
-    atomic_store(&a->level_new, true);
 }
 
 void archive_reset(struct archive *a, struct replica_id self) {
@@ -466,7 +453,6 @@ int64_t archive_step(struct archive *a, struct now now) {
     a->shards.long_bytes = archive_long_bytes(a);
     adopt_new_identity(a);
     if (atomic_load(&a->flushing)) store_hurry(&a->config.store);
-    if (atomic_exchange(&a->level_new, false)) a->stream.force_next = true;
     do {
         a->progress = false;
         poll(a, &a->config.store);

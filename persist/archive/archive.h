@@ -102,8 +102,6 @@ struct archive_config {
     void (*stream_taken)(void *arg); /* the store has other writes with this process's dots, and the archive has stopped. May be NULL */
     /* A table of cluster members was read from the store; gossip understands it. */
     void (*members_read)(void *arg, struct bytes table);
-    /* An object has a higher format level than this node. Nothing of it is applied yet. Call archive_raise. */
-    void (*level_found)(void *arg, unsigned level);
     void (*note)(void *arg, const char *text); /* a line for the log */
     void *arg;
     void (*wake)(void *wake_arg); /* makes its thread call archive_step soon, for archive_hurry; may be NULL */
@@ -163,8 +161,6 @@ bool archive_refills(struct archive *a);
  * begins. Call with the shard's lock, and not beside archive_refill. */
 bool archive_seeks(struct archive *a, uint32_t shard, uint64_t key_hash);
 void archive_members(struct archive *a, struct bytes table);
-/* The format level (lattice/storage/level.h) is about to rise. Objects have it from now on, and a segment is stored at once to say so. */
-void archive_raise(struct archive *a, unsigned level);
 /* The node has dropped its data, and writes as a new replica from now on. */
 void archive_reset(struct archive *a, struct replica_id self);
 /* The processes that are alive, without this one. When a process dies, this node stores the writes that it has from

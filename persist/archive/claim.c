@@ -33,7 +33,7 @@ static const char TAKEN[] = "taken", REFUSED[] = "refused";
 static void put_name(struct archive *a, struct buf *head) {
     uint64_t nonce[2];
     for (int i = 0; i < 2; i++) nonce[i] = a->config.clock.entropy(a->config.clock.self);
-    object_write(LEVEL_FIRST, OBJECT_CLAIM, (const uint8_t *)nonce, (struct bytes){0}, bytes_str(a->config.cluster), &a->config.keys, head);
+    object_write(OBJECT_CLAIM, (const uint8_t *)nonce, (struct bytes){0}, bytes_str(a->config.cluster), &a->config.keys, head);
 }
 
 static void create(struct archive *a, const char *what, enum object_kind kind, uint64_t number, const char *text) {

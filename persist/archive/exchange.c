@@ -147,8 +147,8 @@ static void create(struct archive *a, struct creation *c, const char *key, enum 
     for (int i = 0; i < 2; i++) nonce[i] = a->config.clock.entropy(a->config.clock.self);
     memcpy(c->nonce, nonce, sizeof c->nonce);
     buf_empty(&c->object, KEPT_SEGMENTS * archive_segment_bytes(a));
-    if (tail) object_write_long(atomic_load(&a->level), kind, c->nonce, head, plain, tail, &a->config.keys, &c->object);
-    else object_write_taking(atomic_load(&a->level), kind, c->nonce, head, plain, taken, &a->config.keys, &c->object);
+    if (tail) object_write_long(kind, c->nonce, head, plain, tail, &a->config.keys, &c->object);
+    else object_write_taking(kind, c->nonce, head, plain, taken, &a->config.keys, &c->object);
     check_name(a, c);
 }
 

@@ -5,8 +5,7 @@
  * finds a store that was emptied, and a node that meets this one only there. The check goes on only if the list has changed.
  *
  * Claims (claim.c). A process that seldom writes looks for other claims only every SLOW_WATCH_US. It first creates the **idle mark**,
- * which makes a new process of its node wait that much longer. It deletes the mark when it writes steadily, and when it stops.
- * Releases before format level 3 do not look for the mark. */
+ * which makes a new process of its node wait that much longer. It deletes the mark when it writes steadily, and when it stops. */
 #include "lattice/access/loans.h"
 #include "lattice/values/hash.h"
 #include "persist/archive/state.h"
@@ -95,7 +94,7 @@ void idle_step(struct archive *a) {
     count_segments(a);
     if (i->mark == MARK_CREATING && creation_over(a, &i->creation)) i->mark = MARK_STORED;
     if (i->mark == MARK_DELETING && fetch_over(a, &i->creation.fetch)) i->mark = MARK_NONE;
-    if (i->mark == MARK_CREATING || i->mark == MARK_DELETING || atomic_load(&a->level) < LEVEL_IDLE_MARKS) return;
+    if (i->mark == MARK_CREATING || i->mark == MARK_DELETING) return;
     bool pauses = a->now.mono_us - i->segment_us >= PAUSE_US;
     if (!a->config.idle_us || atomic_load(&a->flushing) || (!pauses && i->steady >= STEADY_SEGMENTS)) {
         if (i->mark != MARK_NONE) change_mark(a, false);

@@ -109,9 +109,9 @@ bool object_compresses_well(struct bytes plain) {
     return is_well;
 }
 
-void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                   const struct keyring *keys, struct buf *out) {
-    object_write_taking(level, kind, nonce, head, plain, NULL, keys, out);
+    object_write_taking(kind, nonce, head, plain, NULL, keys, out);
 }
 
 /* Appends the head, and room for the fixed part. Returns where the object begins. */
@@ -121,14 +121,14 @@ static size_t begin_object(struct bytes head, struct buf *out) {
     return out->len - head.len - OBJECT_FIXED_BYTES;
 }
 
-static void end_object(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, enum object_codec codec,
+static void end_object(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, enum object_codec codec,
                        uint64_t plain_bytes, const struct keyring *keys, struct buf *out, size_t start) {
     bool sealed = keys->count > 0;
     uint8_t fixed[OBJECT_FIXED_BYTES] = {0};
     assert(head.len <= OBJECT_HEAD_BYTES_MAX && plain_bytes <= OBJECT_PLAIN_BYTES_MAX);
     size_t body_at = start + sizeof fixed + head.len, body_bytes = out->len - body_at;
     memcpy(fixed, MAGIC, sizeof MAGIC);
-    fixed[LEVEL_AT] = (uint8_t)level;
+    fixed[LEVEL_AT] = FORMAT_LEVEL;
     fixed[KIND_AT] = (uint8_t)kind;
     put_le(fixed + FLAGS_AT, FLAG_OF[codec] | (sealed ? FLAG_SEALED : 0u), 2);
     put_le(fixed + CLUSTER_AT, keys->tag, 8);
@@ -142,21 +142,21 @@ static void end_object(unsigned level, enum object_kind kind, const uint8_t nonc
     put_crc(out, start);
 }
 
-void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write_taking(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                          struct buf *taken, const struct keyring *keys, struct buf *out) {
     size_t start = begin_object(head, out);
     enum object_codec codec = taken ? CODEC_NONE : put_body(kind, plain, out);
     if (taken) buf_put_taken(out, taken);
-    end_object(level, kind, nonce, head, codec, plain.len, keys, out, start);
+    end_object(kind, nonce, head, codec, plain.len, keys, out, start);
 }
 
-void object_write_long(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write_long(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                        struct packed_text *tail, const struct keyring *keys, struct buf *out) {
     size_t start = begin_object(head, out), least = (plain.len + tail->plain_bytes) / RATIO_MAX + 1;
     if (tail->frames.len < least) packed_text_pad(tail, least - tail->frames.len);
     compress_bytes(plain, out);
     buf_put_taken(out, &tail->frames);
-    end_object(level, kind, nonce, head, CODEC_ZSTD, plain.len + tail->plain_bytes, keys, out, start);
+    end_object(kind, nonce, head, CODEC_ZSTD, plain.len + tail->plain_bytes, keys, out, start);
     packed_text_fini(tail);
 }
 
@@ -180,7 +180,7 @@ enum status object_read_head(struct bytes bytes, const struct keyring *keys, str
                            .plain_bytes = get_le(at + PLAIN_AT, 8)};
     memcpy(out->nonce, at + OBJECT_NONCE_AT, OBJECT_NONCE_BYTES);
     if (get_le(at + CRC_AT, CRC_BYTES) != crc32c(crc32c(0, bytes_of(at, CRC_AT)), out->head)) return STATUS_ERR_MALFORMED;
-    if (out->level < LEVEL_FIRST || out->level > LEVEL_HIGHEST || flags > FLAG_ALL) return STATUS_ERR_VERSION;
+    if (out->level < FORMAT_LEVEL_OLDEST || out->level > FORMAT_LEVEL || flags > FLAG_ALL) return STATUS_ERR_VERSION;
     if (at[KIND_AT] == OBJECT_NONE || at[KIND_AT] >= OBJECT_KIND_COUNT || (flags & FLAG_LZ4 && flags & FLAG_ZSTD)) return STATUS_ERR_MALFORMED;
     return keys && keys->tag != out->cluster ? STATUS_ERR_CLUSTER : STATUS_OK;
 }

@@ -4,7 +4,7 @@
  *   object := "ANRO" version:1 kind:1 flags:2 cluster:8 nonce:16 head-length:4 body-length:8 plain-length:8 head-crc:4
  *             head body crc:4                                                       little-endian
  *
- * version     the format level (lattice/storage/level.h) of its writer
+ * version     the format level (lattice/values/format.h) of its writer
  * cluster     a hash of the cluster's name and its number of shards
  * nonce       a random number of this object. If the reply to an upload was lost, the writer compares it to see whose object it is
  * head-crc    CRC-32C of everything before it, and of the head; in every version of the format
@@ -24,7 +24,7 @@
 #include "core/keyring.h"
 #include "core/long_text.h"
 #include "core/status.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 
 #define OBJECT_FIXED_BYTES 56u
 #define OBJECT_NONCE_AT 16u
@@ -63,13 +63,13 @@ struct object {
 };
 
 /* Appends an object to *out. If `keys` has no key, the object is not encrypted, but still has the tag of the cluster. */
-void object_write(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                   const struct keyring *keys, struct buf *out);
 /* `taken`, unless it is NULL, holds `plain`. Its memory becomes that of the object, which is not compressed then. */
-void object_write_taking(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write_taking(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                          struct buf *taken, const struct keyring *keys, struct buf *out);
 /* The body is `plain`, and then `tail`, whose memory becomes that of the object. */
-void object_write_long(unsigned level, enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
+void object_write_long(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_BYTES], struct bytes head, struct bytes plain,
                        struct packed_text *tail, const struct keyring *keys, struct buf *out);
 bool object_compresses_well(struct bytes plain); /* to a half, by some samples */
 /* Reads the head from the first bytes of an object. ERR_MALFORMED, ERR_VERSION: the bytes are damaged, or from a

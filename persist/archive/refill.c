@@ -16,7 +16,6 @@ bool archive_refills(struct archive *a) { return atomic_load(&a->refill.runs); }
 
 bool archive_seeks(struct archive *a, uint32_t shard, uint64_t key_hash) {
     struct refill *r = &a->refill;
-    if (shard_level(a->config.shards[shard]) < LEVEL_FAR_GHOSTS) return false;
     pthread_mutex_lock(&a->lock);
     bool runs = atomic_load(&r->runs);
     bool begins = !runs && !shard_lacks_within(a->config.shards[shard], key_hash, r->sought ? &r->sought[shard] : &(struct vclock){0});

@@ -587,8 +587,6 @@ struct archive {
     bool progress;  /* something happened in the current step, so run it again */
     int64_t due_us; /* when the next step is due */
     _Atomic int phase;
-    _Atomic unsigned level; /* the format level of new objects, */
-    atomic_bool level_new;  /* and no segment has it yet */
     uint32_t self_index;
     const struct store *source; /* the store that is read: our own, or the one to restore from */
     struct replay shards;

@@ -100,8 +100,7 @@ bool raft_backup_put(struct raft_backup *v, const struct raft_backup_generation 
         raft_backup_key(v->key, generation, number);
         struct bytes plain = buf_bytes(batches);
         struct buf *taken = plain.len > COPIED_BYTES_MAX && !object_compresses_well(plain) ? batches : NULL;
-        unsigned level = raft_backup_has_batches(plain) ? LEVEL_RAFT : LEVEL_RAFT_PARTS;
-        object_write_taking(level, OBJECT_DECIDED, (const uint8_t *)nonce, bytes_str(v->key), plain, taken, &v->keys, &v->body);
+        object_write_taking(OBJECT_DECIDED, (const uint8_t *)nonce, bytes_str(v->key), plain, taken, &v->keys, &v->body);
         buf_fini(batches);
         ask(v, STORE_PUT);
     }

@@ -5,7 +5,7 @@
  *         | 0 BEGIN count                        removes all keys. In object 0: the generation is whole only with the next `count` objects
  *         | 0 PART bytes | 0 LAST_PART bytes     the next bytes of a snapshot
  *
- * Bodies that begin with 0 need format level 3. They spread a large object 0 over the following ones, and object 0 is written after these.
+ * Bodies that begin with 0 spread a large object 0 over the following ones, and object 0 is written after these.
  *
  * The four parts of a generation's name have 16 hex digits, and NUMBER has 10 decimal ones. So later generations have greater keys.
  *

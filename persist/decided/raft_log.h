@@ -89,7 +89,7 @@ uint64_t raft_log_find_proposal(const struct raft_log *l, uint64_t upto, uint64_
 
 /* The data of an entry of the Raft log that holds a piece of a proposal.
  *
- *   piece := flags bytes | flags length compressed-bytes          the second form needs format level 3 */
+ *   piece := flags bytes | flags length compressed-bytes */
 
 void piece_compress(struct buf *piece); /* leaves the piece as it is if compression saves nothing */
 /* Returns the proposal's bytes, which may be in *scratch. A malformed piece has none, so its image is too short to apply. */

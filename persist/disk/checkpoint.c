@@ -104,7 +104,7 @@ static void begin_files(struct keeper *k, struct now now) {
     k->image = journal_new(disk);
     journal_count_in(k->image, k->config.queues);
     if (status == STATUS_OK) status = journal_start(k->image, KEEPER_CHECKPOINT_TMP, false);
-    k->image_level = keeper_add_header(k, k->image);
+    keeper_add_header(k, k->image);
     keeper_add_members(k, k->image);
     if (status != STATUS_OK) end_checkpoint(k, status, now.wall_ms);
 }

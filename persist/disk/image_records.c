@@ -3,10 +3,6 @@
 #include "lattice/merging/merging.h"
 #include "persist/disk/keeper_state.h"
 
-static void follow_level(struct keeper *k) {
-    if (k->image_level < keeper_level(k)) k->image_level = keeper_add_header(k, k->image);
-}
-
 /* Pieces keep their shard locked until the last one. So an image may also take the memory that the data leaves free. */
 static size_t image_bytes_max(const struct keeper *k) {
     uint64_t bytes = 2 * queues_limit(k->config.queues, QUEUE_DISK, IMAGE_BYTES) + queues_free_memory(k->config.queues) / 3;
@@ -36,7 +32,6 @@ enum status image_records_write(struct keeper *k, struct journal *to, uint32_t i
     struct buf piece = {0};
     enum status status = STATUS_OK;
     borrow_merged(k->config.shards[index]);
-    if (to != k->log) follow_level(k);
     do {
         replay_write_locked_piece(&k->shards, index, &pieces, image_bytes_max(k), &piece);
         image_records_give(k, to, &pieces, &piece);
@@ -57,7 +52,6 @@ enum status image_records_continue(struct keeper *k) {
     bool fits = (is_done ? image.len : k->slices.wire.body.len) <= image_bytes_max(k);
     if (is_done || !fits) queues_count(k->config.queues, QUEUE_DISK, &k->image_counted, 0);
     if (is_done && fits) {
-        follow_level(k);
         journal_give(k->image, RECORD_IMAGE, &image);
         k->image_shard++;
     }

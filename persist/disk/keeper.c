@@ -8,7 +8,7 @@
 
 #include "core/locks.h"
 #include "core/mem.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "persist/disk/keeper_state.h"
 
 #define NUMBER_DIGITS 20
@@ -59,7 +59,6 @@ struct keeper *keeper_new(const struct keeper_config *config) {
     journal_count_in(k->log, config->queues);
     if (config->logs) journal_may_pause(k->log, UNWRITTEN_BYTES);
     k->next_number = 1;
-    k->level = shard_level(config->shards[0]);
     buf_put(&k->cluster, config->cluster, strlen(config->cluster) + 1);
     lock_init(&k->pieces, LOCK_KEEPER_PIECES);
     lock_init(&k->lock, LOCK_KEEPER);
@@ -103,14 +102,11 @@ void keeper_put_header(const struct keeper *k, unsigned level, struct buf *out) 
     buf_printf(out, KEEPER_HEADER, level, (const char *)k->cluster.data, k->config.shard_count);
 }
 
-/* Returns the level that the header has. */
-unsigned keeper_add_header(struct keeper *k, struct journal *to) {
+void keeper_add_header(struct keeper *k, struct journal *to) {
     struct buf header = {0};
-    unsigned level = keeper_level(k);
-    keeper_put_header(k, level, &header);
+    keeper_put_header(k, FORMAT_LEVEL, &header);
     journal_add(to, RECORD_HEADER, buf_bytes(&header));
     buf_fini(&header);
-    return level;
 }
 
 void keeper_add_members(struct keeper *k, struct journal *to) {
@@ -130,31 +126,6 @@ void keeper_members(struct keeper *k, struct bytes table) {
     if (!wal_is_on(k)) return;
     keeper_add_members(k, k->log);
     if (wal_commit(k, true) != STATUS_OK) {}
-}
-
-unsigned keeper_level(struct keeper *k) { return atomic_load(&k->level); }
-
-/* Without a log, a file with nothing but a header keeps the level until the next checkpoint. An empty directory stays empty. */
-static enum status mark_level(struct keeper *k) {
-    struct keeper_status status;
-    char name[KEEPER_NAME_BYTES];
-    keeper_status(k, &status);
-    if (!status.log_bytes && !status.checkpoint_bytes && !status.saving) return STATUS_OK;
-    struct journal *mark = journal_new(&k->config.disk);
-    keeper_file_name(name, KEEPER_LOG, k->next_number++);
-    enum status result = journal_start(mark, name, false);
-    keeper_add_header(k, mark);
-    if (result == STATUS_OK) result = journal_sync(mark);
-    journal_free(mark);
-    return result;
-}
-
-void keeper_raise(struct keeper *k, unsigned level) {
-    if (level <= keeper_level(k)) return;
-    atomic_store(&k->level, level);
-    if (wal_is_on(k)) keeper_add_header(k, k->log);
-    enum status status = k->config.logs ? wal_commit(k, true) : mark_level(k);
-    if (status != STATUS_OK) keeper_note(k, "format level %u is not on the disk until the next checkpoint: %s", level, status_text(status));
 }
 
 struct bytes keeper_members_found(const struct keeper *k) { return buf_bytes(&k->members); }

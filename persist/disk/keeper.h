@@ -131,10 +131,6 @@ void keeper_flush_peers(struct keeper *k);
 void keeper_members(struct keeper *k, struct bytes table);
 /* The table that was read at the start. Valid until the next keeper_members. */
 struct bytes keeper_members_found(const struct keeper *k);
-/* The format level (lattice/storage/level.h) is about to rise. It is on the disk before any data of that level is, so older releases refuse the files. */
-void keeper_raise(struct keeper *k, unsigned level);
-/* The level of the files that were read, or that of the shards if it is higher. */
-unsigned keeper_level(struct keeper *k);
 /* Call before the shards drop their data to start over as a new replica. Until keeper_reset, which the same thread
  * must call, nothing is logged and commits wait. Otherwise a new write could be mistaken for one that is already
  * logged, or be logged before the record that drops all data. */

@@ -26,7 +26,7 @@ uint64_t keeper_file_number(const char *name, const char *what);
 enum keeper_record {
     RECORD_HEADER = 1, RECORD_DELTAS, RECORD_IMAGE, RECORD_RESET, RECORD_END, RECORD_MEMBERS, RECORD_PIECE, RECORD_LAST_PIECE, RECORD_KINDS
 };
-/* A file has another header wherever the level has risen: older releases refuse a header that is not their own, at any place.
+/* A stored file may have several headers, with rising format levels. A header of an unknown level is refused at any place.
  * Writes go on while a new log begins, so some records may precede its first header. */
 #define KEEPER_HEADER "anneal %u, cluster %s, %u shards\n" /* the format level, the name of the cluster, the number of shards */
 unsigned keeper_header_level(struct bytes header); /* 0: it is no header */

@@ -48,7 +48,6 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
     _Atomic uint64_t next_number; /* the number of the next file */
     /* The logs of earlier processes count towards the size of the write-ahead log, until a checkpoint replaces them. */
     _Atomic uint64_t found_bytes, found_logs;
-    _Atomic unsigned level;
     _Atomic enum { WAL_OFF, WAL_STARTING, WAL_ON } wal; /* always WAL_ON with config.logs */
     _Atomic int64_t log_until_us;                       /* when a temporary log may end */
     atomic_bool is_lazy; /* recovery would not read the log yet, so commits wait for neither disk nor shards. Written under batches_stop */
@@ -84,7 +83,6 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
     bool was_needed; /* keeper_save_soon asked for the checkpoint */
     uint32_t image_shard;
     struct replay_slices slices; /* the progress in image_shard */
-    unsigned image_level;        /* the format level in the checkpoint's last header */
     uint64_t image_synced;       /* the checkpoint's synced bytes */
     /* The part of a starting log that the checkpoint still lacks. log_end is 0 until the images are written. */
     uint64_t log_copied, log_end;
@@ -105,7 +103,7 @@ struct keeper { // NOLINT(clang-analyzer-optin.performance.Padding): a node has 
 /* keeper.c */
 void keeper_note(struct keeper *k, const char *format, ...) __attribute__((format(printf, 2, 3)));
 void keeper_put_header(const struct keeper *k, unsigned level, struct buf *out);
-unsigned keeper_add_header(struct keeper *k, struct journal *to);
+void keeper_add_header(struct keeper *k, struct journal *to);
 void keeper_add_members(struct keeper *k, struct journal *to);
 void keeper_set_members(struct keeper *k, struct bytes table);
 void keeper_remove_files(struct keeper *k, const struct buf *names);

@@ -5,7 +5,7 @@
 #include "core/mem.h"
 #include "core/order.h"
 #include "lattice/eviction/shed.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "lattice/values/past.h"
 #include "persist/disk/keeper_state.h"
 
@@ -46,17 +46,15 @@ static void apply_reset(struct keeper *k) {
 static bool accept_header(struct recovering *r, struct bytes payload) {
     struct buf own = {0};
     unsigned level = keeper_header_level(payload);
-    keeper_put_header(r->k, level ? level : keeper_level(r->k), &own);
-    if (level > LEVEL_HIGHEST) {
+    keeper_put_header(r->k, level ? level : FORMAT_LEVEL, &own);
+    if (level > FORMAT_LEVEL) {
         buf_printf(r->error, "%s has format level %u, and this release reads levels %d to %d: start a newer release", r->name, level,
-                   LEVEL_FIRST, LEVEL_HIGHEST);
+                   FORMAT_LEVEL_OLDEST, FORMAT_LEVEL);
         r->status = STATUS_ERR_VERSION;
     } else if (!bytes_equal(payload, buf_bytes(&own))) {
         buf_printf(r->error, "the files here are of \"%.*s\", this is \"%.*s\"", (int)(payload.len ? payload.len - 1 : 0),
                    (const char *)payload.data, (int)own.len - 1, (const char *)own.data);
         r->status = STATUS_ERR_CLUSTER;
-    } else if (level > keeper_level(r->k)) {
-        atomic_store(&r->k->level, level);
     }
     buf_fini(&own);
     return r->status == STATUS_OK;

@@ -26,7 +26,7 @@ enum status temporary_log_start(struct keeper *k) {
     batches_stop(&k->batches); /* the header comes first */
     batches_set_resetting(&k->batches, false);
     if (status == STATUS_OK) status = journal_start(k->log, KEEPER_LOG_TMP, true);
-    unsigned level = keeper_add_header(k, k->log);
+    keeper_add_header(k, k->log);
     batches_resume(&k->batches);
     if (status != STATUS_OK) return status;
     k->log_copied = journal_bytes(k->log);
@@ -36,7 +36,6 @@ enum status temporary_log_start(struct keeper *k) {
     k->is_lazy = true;
     k->wal = WAL_STARTING;
     batches_resume(&k->batches);
-    if (level < keeper_level(k)) keeper_add_header(k, k->log);
     for (uint32_t s = 0; s < k->config.shard_count; s++) keeper_dirty(k, s);
     return STATUS_OK;
 }

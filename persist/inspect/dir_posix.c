@@ -16,7 +16,7 @@
 #include "core/file_posix.h"
 #include "core/mem.h"
 #include "core/os_posix.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "persist/archive/layout.h"
 #include "persist/decided/raft_log_file.h"
 #include "persist/disk/journal.h"
@@ -505,8 +505,8 @@ static enum inspect_exit look(struct directory *d) {
     if (i->object) return dump_file(d);
     d->list_only = i->action == INSPECT_LIST;
     read_files(d);
-    if (d->level > LEVEL_HIGHEST && !d->list_only) {
-        buf_printf(&i->error, "%s: the files have format level %u, and this release reads levels %d to %d", i->where, d->level, LEVEL_FIRST, LEVEL_HIGHEST);
+    if (d->level > FORMAT_LEVEL && !d->list_only) {
+        buf_printf(&i->error, "%s: the files have format level %u, and this release reads levels %d to %d", i->where, d->level, FORMAT_LEVEL_OLDEST, FORMAT_LEVEL);
         return INSPECT_UNREADABLE;
     }
     return d->list_only ? list_all(d) : verify(d);

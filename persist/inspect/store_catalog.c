@@ -139,7 +139,7 @@ static bool judge(struct catalog *c, struct item *item, const struct object *obj
     if (status == STATUS_ERR_MALFORMED || status == STATUS_ERR_GAP)
         item_damaged(item, "damaged: its checksum is wrong");
     else if (status == STATUS_ERR_VERSION)
-        item_damaged(item, "written by a newer version of anneal: format level %u, and this release reads up to %d", object->level, LEVEL_HIGHEST);
+        item_damaged(item, "written by a newer version of anneal: format level %u, and this release reads up to %d", object->level, FORMAT_LEVEL);
     else if (status == STATUS_ERR_KEY && !c->inspect->keys.count)
         item->state = ITEM_SEALED;
     else if (status == STATUS_ERR_KEY)

@@ -8,7 +8,7 @@
 #include <stdio.h>
 
 #include "gossip/replication/grace.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "sim/judges/story.h"
 
 #define STORIES_MAX 1024u

@@ -28,7 +28,7 @@ static void upgrade(struct run *r) {
     if (client_ask(r, index, 2, (const char *[]){"ANNEAL", "UPGRADE"}).data[0] != '+') return;
     r->levels.upgraded = true;
     r->counts.upgrades += was_first;
-    if (world_node(r->world, index) && level_of(r, index) != LEVEL_HIGHEST) run_fail(r, index, "ANNEAL UPGRADE said OK and raised nothing");
+    if (world_node(r->world, index) && level_of(r, index) != FORMAT_LEVEL) run_fail(r, index, "ANNEAL UPGRADE said OK and raised nothing");
 }
 
 void levels_act(struct run *r, int64_t op) {

@@ -7,8 +7,8 @@
 #include "lattice/shard.h"
 #include "test/bench/keys.h"
 
-#if __has_include("lattice/storage/level.h")
-#include "lattice/storage/level.h"
+#if __has_include("lattice/values/format.h")
+#include "lattice/values/format.h"
 #else
 #define LEVEL_LIFETIMES 0
 #define shard_set_level(shard, level) ((void)0)

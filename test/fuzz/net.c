@@ -132,7 +132,7 @@ void net_drop(struct net *n, unsigned at) {
 
 void net_open_frame(struct net *n, struct bytes frame, struct buf *plain) { CHECK(frame_open(&n->keys, frame, plain) == STATUS_OK); }
 
-void net_seal(struct net *n, struct bytes plain, struct buf *frame) { frame_seal(&n->keys, &n->sealer, seal_version(LEVEL_HIGHEST), plain, frame); }
+void net_seal(struct net *n, struct bytes plain, struct buf *frame) { frame_seal(&n->keys, &n->sealer, seal_version(FORMAT_LEVEL), plain, frame); }
 
 static void put_be(struct buf *out, uint64_t value, unsigned len) {
     while (len--) buf_put_byte(out, (uint8_t)(value >> (8 * len)));

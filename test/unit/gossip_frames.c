@@ -21,7 +21,7 @@ STORY(refused_frames_are_counted_by_their_reason) {
     }
     speaks('a');
     t.frame.len = 0;
-    frame_seal(&config.keys, &t.sealer, seal_version(LEVEL_HIGHEST), bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
+    frame_seal(&config.keys, &t.sealer, seal_version(FORMAT_LEVEL), bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
     frame_arrives();
     sends_part('a', (struct header){.count = 0}, harmless(3));
     sends_part('a', (struct header){.index = 2, .count = 2}, harmless(3));

@@ -132,8 +132,8 @@ static void nodes_find_their_group_through_another_and_keep_their_keys_there(voi
     write_to(&sides[2], "of b");
     live(1000);
     for (int i = 0; i < 4; i++) {
-        assert_true(serves(i) && gossip_level(sides[i].gossip) == LEVEL_HIGHEST && gossip_has_other_groups(mesh_of(i)->gossip));
-        assert_int_equal(gossip_level(mesh_of(i)->gossip), LEVEL_HIGHEST);
+        assert_true(serves(i) && gossip_level(sides[i].gossip) == FORMAT_LEVEL && gossip_has_other_groups(mesh_of(i)->gossip));
+        assert_int_equal(gossip_level(mesh_of(i)->gossip), FORMAT_LEVEL);
         assert_true(has(&sides[i], "of a") == (i < 2) && has(&sides[i], "of b") == (i >= 2));
         assert_true(size_of(&sides[i]) == 2 && count_links(&sides[i]) == 1 && count_links(mesh_of(i)) == 3);
         for (int k = 0; k < 4; k++) assert_string_equal(line_of(mesh_of(i), k).group, k < 2 ? "a" : "b");
@@ -188,10 +188,10 @@ static void a_new_group_keeps_the_level_of_its_cluster_until_one_upgrade_raises_
     assert_levels(5, LEVEL_LIFETIMES);
     assert_int_equal(upgrade_at(2), STATUS_OK);
     live(1000);
-    assert_levels(5, LEVEL_HIGHEST);
+    assert_levels(5, FORMAT_LEVEL);
     start_node(5, "d", "0");
     live(1000);
-    assert_levels(6, LEVEL_HIGHEST);
+    assert_levels(6, FORMAT_LEVEL);
 }
 
 static void a_node_of_another_group_that_is_down_holds_a_group_at_level_2(void **state) {
@@ -213,7 +213,7 @@ static void an_address_that_another_group_takes_brings_no_member_and_no_level(vo
         restart_with_table(i, "a", "0,1,2");
         live(1000);
     }
-    next.level = LEVEL_HIGHEST;
+    next.level = FORMAT_LEVEL;
     start_with_id(2, 77, "b", "0");
     write_to(&sides[0], "of a");
     write_to(&sides[2], "of b");

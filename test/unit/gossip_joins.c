@@ -2,7 +2,7 @@
 #include "gossip/replication/file_loads.h"
 #include "test/unit/gossip_played.h"
 
-enum { NEW = LEVEL_HIGHEST << 8 | 8 }; /* the field `asks` of a node of today that takes its cluster for a new one */
+enum { NEW = FORMAT_LEVEL << 8 | 8 }; /* the field `asks` of a node of today that takes its cluster for a new one */
 
 /* The entry "x" is a name. Its addresses are letters. */
 static void starts(void) {
@@ -101,7 +101,7 @@ STORY(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_f
     assert_int_equal(gossip_level(g), LEVEL_FIRST);
     pass(200);
     assert_true(gossip_has_joined(g));
-    assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
+    assert_int_equal(gossip_level(g), FORMAT_LEVEL);
 }
 
 STORY(a_node_waits_for_its_first_lookup_before_it_serves_or_founds) {
@@ -112,7 +112,7 @@ STORY(a_node_waits_for_its_first_lookup_before_it_serves_or_founds) {
     lists("");
     assert_true(gossip_has_joined(g));
     pass(1000);
-    assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
+    assert_int_equal(gossip_level(g), FORMAT_LEVEL);
     assert_true(joins_may_hide_node(g));
 }
 
@@ -162,7 +162,7 @@ STORY(a_silent_address_of_a_name_delays_the_founding_only_for_a_while) {
     pass(5000);
     assert_int_equal(gossip_level(g), LEVEL_FIRST);
     pass(2000);
-    assert_int_equal(gossip_level(g), LEVEL_HIGHEST);
+    assert_int_equal(gossip_level(g), FORMAT_LEVEL);
 }
 
 STORY(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node) {

@@ -66,8 +66,8 @@ STORY(a_lone_node_founds_a_cluster_when_no_member_has_dialled_it) {
     pass(5900);
     assert_level(LEVEL_FIRST);
     pass(200);
-    assert_level(LEVEL_HIGHEST);
-    assert_int_equal(stored_level, LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
+    assert_int_equal(stored_level, FORMAT_LEVEL);
 }
 
 STORY(a_lone_node_that_an_older_release_dials_keeps_the_first_level) {
@@ -88,7 +88,7 @@ STORY(nodes_that_name_each_other_found_a_cluster_when_all_have_answered) {
     joins('b', TODAY, 3);
     assert_level(LEVEL_FIRST);
     table_of('b', NEW, 0, EARLIER);
-    assert_level(LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
     assert_int_equal(t.sent_version, THIRD);
 }
 
@@ -99,7 +99,7 @@ STORY(a_cluster_with_a_silent_address_takes_the_highest_level_before_it_serves) 
     pass(5000);
     assert_false(gossip_has_joined(g));
     pass(1100);
-    assert_level(LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
     assert_true(gossip_has_joined(g));
 }
 
@@ -108,14 +108,14 @@ STORY(a_node_that_reaches_no_address_founds_a_cluster) {
     pass(5000);
     assert_level(LEVEL_FIRST);
     pass(2000);
-    assert_level(LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
 }
 
 STORY(a_member_that_dies_while_it_waits_does_not_keep_the_first_level) {
     starts_empty("m,a,b");
     joins('a', WAITING, 2);
     pass(12000);
-    assert_level(LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
 }
 
 STORY(a_node_with_data_founds_no_cluster) {
@@ -146,7 +146,7 @@ STORY(a_node_that_joins_a_waiting_one_serves_no_clients_until_the_cluster_is_fou
     pass(4000);
     assert_false(gossip_has_joined(g));
     table_of('a', NEW, 0, EARLIER);
-    assert_level(LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
     assert_true(gossip_has_joined(g));
 }
 
@@ -167,7 +167,7 @@ STORY(an_upgrade_names_the_members_that_may_not_know_the_level) {
     assert_upgrade("");
     expect("a: table; b: table");
     assert_int_equal(t.sent_version, THIRD);
-    assert_int_equal(stored_level, LEVEL_HIGHEST);
+    assert_int_equal(stored_level, FORMAT_LEVEL);
     assert_upgrade("");
 }
 
@@ -197,7 +197,7 @@ STORY(the_level_rises_before_writes_of_that_level_are_applied) {
     assert_false(t.taken);
     t.urgent = false;
     sends('a', write);
-    assert_int_equal(stored_level, LEVEL_HIGHEST);
+    assert_int_equal(stored_level, FORMAT_LEVEL);
     assert_int_equal(applied('a', 0), 1);
     t.version = FIRST; /* sent before the member had the level */
     sends('a', a_write_of('a', 0));
@@ -214,7 +214,7 @@ STORY(a_cluster_that_was_founded_apart_does_not_shut_out_older_members) {
     assert_noted("a node at format level 3 is refused, since member 0000000000000061 at a knows only level 1");
     pass(10000);
     table_of('x', NEW, 0, LATER);
-    assert_level(LEVEL_HIGHEST);
+    assert_level(FORMAT_LEVEL);
 }
 
 /* ---------------------------------------------------------- beside f74675ce */

@@ -290,7 +290,7 @@ static inline void sends_part(int who, struct header h, struct bytes bytes) {
     struct buf part = {0};
     put_part(&part, who, h, bytes);
     t.frame.len = 0;
-    frame_seal(&config.keys, &t.sealer, t.version ? t.version : seal_version(LEVEL_HIGHEST), buf_bytes(&part), &t.frame);
+    frame_seal(&config.keys, &t.sealer, t.version ? t.version : seal_version(FORMAT_LEVEL), buf_bytes(&part), &t.frame);
     buf_fini(&part);
     t.peers[who].bytes_from += t.frame.len;
     frame_arrives();

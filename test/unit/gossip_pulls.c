@@ -347,7 +347,7 @@ STORY(the_first_node_of_a_region_gets_a_second_to_pull_from_other_regions) {
 
 static struct bytes a_patch_of(int who) {
     struct shard *shard = shard_of(who, 1);
-    shard_set_level(shard, LEVEL_HIGHEST);
+    shard_set_level(shard, FORMAT_LEVEL);
     shard_patch(shard, shard_ref(shard, bytes_str("long")), 2000 + shard_own(shard), bytes_str("x"), now(NULL).wall_ms);
     return deltas_of(who);
 }

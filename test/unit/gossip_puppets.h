@@ -331,7 +331,7 @@ static inline uint64_t write_arrives(int node, uint32_t index, const char *key) 
 static inline int set_up(void **state) {
     (void)state;
     memset(&puppets, 0, sizeof puppets);
-    puppets.level = LEVEL_HIGHEST;
+    puppets.level = FORMAT_LEVEL;
     stage_begin(id_of(SELF), "n5", puppets.shards, SHARDS);
     config.transport = (struct transport_port){on_dial, on_hangup, on_send, on_broadcast, NULL};
     config.note = on_note, config.acked = on_acked, config.wake = on_wake, config.applied.members = on_save;

@@ -52,7 +52,7 @@ STORY(bytes_beyond_the_budget_count_as_used_memory_up_to_half_of_the_limit) {
 
 STORY(a_full_window_stops_a_pass_over_the_shards_and_the_next_shard_goes_first) {
     begin_limited("a", SENT(DELTAS));
-    member_of_node(g, 'a')->levels.highest = LEVEL_HIGHEST;
+    member_of_node(g, 'a')->levels.highest = FORMAT_LEVEL;
     transfer_broadcast(g, filler(3 * MB - 1000));
     writes('m', 0, 70000);
     publishes(1, 1);

@@ -422,7 +422,7 @@ STORY(each_process_has_its_own_nonces_and_a_later_epoch) {
     assert_true(g->own.epoch > epoch);
     for (uint64_t i = 0; i < 2; i++) {
         t.frame.len = 0;
-        frame_seal(&config.keys, &sealer, seal_version(LEVEL_HIGHEST), bytes_str("x"), &t.frame);
+        frame_seal(&config.keys, &sealer, seal_version(FORMAT_LEVEL), bytes_str("x"), &t.frame);
         assert_memory_equal(t.frame.data + 13, sealer.prefix, 16);
         assert_int_equal(take_big_endian(t.frame.data + 29, 8), i);
     }

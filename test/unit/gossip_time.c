@@ -41,7 +41,7 @@ static int64_t now_ms; /* that have passed */
 static uint64_t dice;
 static bool cut[NODES][NODES]; /* [from][to] */
 static int64_t delay_ms[NODES][NODES]; /* besides LATENCY_MS */
-static unsigned level = LEVEL_HIGHEST;
+static unsigned level = FORMAT_LEVEL;
 static struct frame overheard[FRAMES];
 static size_t overheard_count;
 static bool overhears;
@@ -179,7 +179,7 @@ static int clear(void **state) {
     while (overheard_count) buf_fini(&overheard[--overheard_count].bytes);
     memset(cut, 0, sizeof cut);
     memset(delay_ms, 0, sizeof delay_ms);
-    level = LEVEL_HIGHEST;
+    level = FORMAT_LEVEL;
     now_ms = 0;
     return 0;
 }
@@ -399,7 +399,7 @@ static void all_stay_right(int64_t ms, int64_t within_ms) {
 static void equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link(void **state) {
     static const int64_t rows[][2] = {{75, 75}, {800, 0}, {15000, 0}, {0, 15000}};
     for (size_t i = 0; i < 2 * sizeof rows / sizeof *rows; i++) {
-        level = i % 2 ? LEVEL_FIRST : LEVEL_HIGHEST;
+        level = i % 2 ? LEVEL_FIRST : FORMAT_LEVEL;
         delay_node_2(rows[i / 2][0], rows[i / 2][1]);
         for (int n = 0; n < 3; n++) start(n, 0);
         all_stay_right(3000 + 3 * (rows[i / 2][0] + rows[i / 2][1]), 0);
@@ -411,7 +411,7 @@ static void equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link(void **sta
 static void a_queue_that_grows_moves_no_time_whatever_the_clock_behind_it_shows(void **state) {
     static const int64_t wrong[] = {0, 5000, -5000};
     for (size_t i = 0; i < 4 * sizeof wrong / sizeof *wrong; i++) {
-        level = i & 1 ? LEVEL_FIRST : LEVEL_HIGHEST;
+        level = i & 1 ? LEVEL_FIRST : FORMAT_LEVEL;
         for (int n = 0; n < 3; n++) start(n, n == 2 ? wrong[i / 4] : 0);
         run(1500);
         for (int64_t ms = 1500; ms <= 15000; ms += 1500) {
@@ -423,7 +423,7 @@ static void a_queue_that_grows_moves_no_time_whatever_the_clock_behind_it_shows(
 }
 
 static void a_far_node_with_a_wrong_clock_is_outvoted_before_it_has_joined(void **state) {
-    for (unsigned at = LEVEL_FIRST; at <= LEVEL_HIGHEST; at++) {
+    for (unsigned at = LEVEL_FIRST; at <= FORMAT_LEVEL; at++) {
         level = at;
         for (int n = 0; n < 2; n++) start(n, 0);
         run(1500);
@@ -436,8 +436,8 @@ static void a_far_node_with_a_wrong_clock_is_outvoted_before_it_has_joined(void 
         assert_int_equal(from(2), TIME_MAJORITY);
         assert_int_equal(gossip_level(nodes[2].gossip), at);
         nodes[2].ahead_ms = 0;
-        run(at == LEVEL_HIGHEST ? 70000 : 0);
-        if (at == LEVEL_HIGHEST) goes_by(2, 0, 0);
+        run(at == FORMAT_LEVEL ? 70000 : 0);
+        if (at == FORMAT_LEVEL) goes_by(2, 0, 0);
         clear(state);
     }
 }

@@ -12,7 +12,7 @@
 
 static int start(void **state) {
     nodes_start(state);
-    for (int at = A; at < ALL; at++) shard_set_level(node[at], LEVEL_HIGHEST);
+    for (int at = A; at < ALL; at++) shard_set_level(node[at], FORMAT_LEVEL);
     return 0;
 }
 

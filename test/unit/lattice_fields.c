@@ -2,7 +2,7 @@
 #include <stdio.h>
 
 #include "lattice/shard.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "test/unit/lattice_cast.h"
 
 #define ABSENT INT64_MIN

@@ -11,7 +11,7 @@ static void set_level(unsigned level) {
 
 static void begin(void) {
     start_again();
-    set_level(LEVEL_HIGHEST);
+    set_level(FORMAT_LEVEL);
 }
 
 static void agrees(int at, int with) {
@@ -317,7 +317,7 @@ static void an_answer_for_a_small_node_is_right_whatever_happens_between_its_pie
 
 static void other_databases_have_no_ghosts_at_level_1(void **state) {
     (void)state;
-    for (unsigned level = LEVEL_FIRST; level <= LEVEL_HIGHEST; level++, start_again()) {
+    for (unsigned level = LEVEL_FIRST; level <= FORMAT_LEVEL; level++, start_again()) {
         set_level(level);
         set(A, in_database(1, "k"), zeros(100));
         set(A, in_database(DATABASE_SETTINGS, "k"), zeros(100));

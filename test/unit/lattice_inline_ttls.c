@@ -5,7 +5,7 @@
 #include "lattice/eviction/uses.h"
 #include "lattice/shard.h"
 #include "lattice/storage/ghosts.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "lattice/storage/trailer.h"
 #include "test/unit/lattice_cast.h"
 

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_TEST_LATTICE_LIFETIMES_H
 #define ANNEAL_TEST_LATTICE_LIFETIMES_H
 
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "test/unit/exchange.h"
 #include "test/unit/lattice_nodes.h"
 

@@ -5,7 +5,7 @@
 enum { LONG = 2000, HUGE = 100000 };
 
 static void raise_all(struct cast *c) {
-    for (int at = A; at < ALL; at++) shard_set_level(c->shard[at], LEVEL_HIGHEST);
+    for (int at = A; at < ALL; at++) shard_set_level(c->shard[at], FORMAT_LEVEL);
 }
 
 static struct bytes text_in(struct shard *shard, const char *key) {

@@ -14,7 +14,7 @@
 
 #include "core/rng.h"
 #include "lattice/replication/floors.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "lattice/values/score.h"
 #include "lattice/values/element.h"
 #include "lattice/invalidation/note.h"

@@ -1,5 +1,5 @@
 /* A memcached client without a socket: exact limits and times, requests that arrive in pieces, stats, and what differs from memcached. */
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "net/frontend/memcached/client.h"
 #include "test/unit/captured_log.h"
 #include "test/unit/net_talk.h"

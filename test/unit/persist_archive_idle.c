@@ -1,6 +1,6 @@
 /* An archive sends few requests while nothing happens (persist/archive/idle.c), and still notices what its checks are for.
  * With the argument "costs", the program prints the table of net/docs/figures.md instead. */
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "test/unit/archive_world.h"
 
 #define MINUTE (60 * SECOND)
@@ -38,7 +38,7 @@ static void start_cluster(unsigned level, int64_t idle_us) {
 
 static int begin(void **state) {
     (void)state;
-    start_cluster(LEVEL_HIGHEST, IDLE_US);
+    start_cluster(FORMAT_LEVEL, IDLE_US);
     return 0;
 }
 
@@ -83,7 +83,7 @@ static void idle_nodes_send_few_requests_also_after_a_restart(void **state) {
     (void)state;
     assert_cheap_hour();
     stop(node[0]);
-    archive_raise((node[0] = start(&w, 0, 1))->archive, LEVEL_HIGHEST);
+    archive_raise((node[0] = start(&w, 0, 1))->archive, FORMAT_LEVEL);
     hear_each_other();
     assert_true(reaches(&w, node[0], ARCHIVE_STREAMING, SECOND));
     run(&w, MINUTE);
@@ -230,13 +230,13 @@ static void print_cost(const struct load *load) {
 
 static int print_costs(void) {
     static const struct load loads[] = {
-        {"no writes", LEVEL_HIGHEST, 0, HOUR, SECOND / 2, IDLE_US},
-        {"one write a minute", LEVEL_HIGHEST, 1, MINUTE, SECOND / 2, IDLE_US},
-        {"steady writes on each node", LEVEL_HIGHEST, NODES, SECOND / 2, SECOND / 2, IDLE_US},
-        {"steady writes, `segment-interval-ms 5000`", LEVEL_HIGHEST, NODES, 5 * SECOND, 5 * SECOND, IDLE_US},
-        {"steady writes, `segment-interval-ms 60000`", LEVEL_HIGHEST, NODES, 5 * SECOND, MINUTE, IDLE_US},
+        {"no writes", FORMAT_LEVEL, 0, HOUR, SECOND / 2, IDLE_US},
+        {"one write a minute", FORMAT_LEVEL, 1, MINUTE, SECOND / 2, IDLE_US},
+        {"steady writes on each node", FORMAT_LEVEL, NODES, SECOND / 2, SECOND / 2, IDLE_US},
+        {"steady writes, `segment-interval-ms 5000`", FORMAT_LEVEL, NODES, 5 * SECOND, 5 * SECOND, IDLE_US},
+        {"steady writes, `segment-interval-ms 60000`", FORMAT_LEVEL, NODES, 5 * SECOND, MINUTE, IDLE_US},
         {"no writes, at format level 2", LEVEL_LIFETIMES, 0, HOUR, SECOND / 2, IDLE_US},
-        {"no writes, `object-store-idle-ms 0`", LEVEL_HIGHEST, 0, HOUR, SECOND / 2, 0},
+        {"no writes, `object-store-idle-ms 0`", FORMAT_LEVEL, 0, HOUR, SECOND / 2, 0},
     };
     puts("| three nodes, 30 days | PUT and LIST, millions | GET and HEAD, millions | DELETE, millions | US$ |\n|---|---|---|---|---|");
     for (size_t i = 0; i < sizeof loads / sizeof *loads; i++) print_cost(&loads[i]);

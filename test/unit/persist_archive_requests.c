@@ -571,7 +571,7 @@ STORY(foreign_objects_stop_a_start_with_one_line) {
     next_story();
     script.shown = "";
     uint8_t *fixed = put_claim(OBJECT_CLAIM, 1, "here")->bytes.data;
-    fixed[4] = LEVEL_HIGHEST + 1;
+    fixed[4] = FORMAT_LEVEL + 1;
     uint32_t crc = htole32(crc32c(0, bytes_of(fixed, OBJECT_FIXED_BYTES - 4)));
     memcpy(fixed + OBJECT_FIXED_BYTES - 4, &crc, 4);
     boot_and_pass(0);

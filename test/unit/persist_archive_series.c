@@ -1,5 +1,5 @@
 /* Patches of long strings in the object store: they take little room, and their bases stay as long as they are needed. */
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "test/unit/archive_world.h"
 
 enum { LONG = 100000 };
@@ -58,7 +58,7 @@ static int begin(void **state) {
     start_two(&world, &a, &b);
     archive_alive(a->archive, &b->id, 1); /* or each would read the other's stream */
     archive_alive(b->archive, &a->id, 1);
-    for (int i = 0; i < SHARDS; i++) shard_set_level(a->shards[i], LEVEL_HIGHEST);
+    for (int i = 0; i < SHARDS; i++) shard_set_level(a->shards[i], FORMAT_LEVEL);
     append(a, LONG);
     return 0;
 }

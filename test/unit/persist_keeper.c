@@ -20,7 +20,7 @@
 #include <time.h>
 
 #include "core/mem.h"
-#include "lattice/storage/level.h"
+#include "lattice/values/format.h"
 #include "persist/disk/disk_posix.h"
 #include "persist/disk/journal.h"
 #include "persist/disk/keeper.h"
@@ -573,11 +573,11 @@ static void a_higher_level_is_in_the_log_before_its_data_and_survives_the_machin
     commit_a_change(&w);
     keeper_raise(w.keeper, LEVEL_LIFETIMES);
     commit_a_change(&w);
-    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    keeper_raise(w.keeper, FORMAT_LEVEL);
     commit_a_change(&w);
     assert_records(&w, KEEPER_LOG, 1, "1d2d3d");
     restart_machine(&w);
-    assert_int_equal(keeper_level(w.keeper), LEVEL_HIGHEST);
+    assert_int_equal(keeper_level(w.keeper), FORMAT_LEVEL);
     assert_records(&w, KEEPER_LOG, 2, "3");
     close_world(&w);
 }
@@ -589,7 +589,7 @@ static void a_checkpoint_in_the_making_follows_the_level(void **state) {
     commit_a_change(&w);
     keeper_save(w.keeper, false);
     steps(&w, 2);
-    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    keeper_raise(w.keeper, FORMAT_LEVEL);
     steps(&w, 6);
     assert_records(&w, KEEPER_CHECKPOINT, 2, "1d3d");
     close_world(&w);
@@ -601,16 +601,16 @@ static void without_logs_the_level_is_kept_only_beside_a_checkpoint(void **state
     rng_seed(&w.rng, 24);
     w.disk = disk_sim_port(w.sim);
     start(&w);
-    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    keeper_raise(w.keeper, FORMAT_LEVEL);
     restart_machine(&w);
     assert_int_equal(w.recovery.logs, 0);
     commit_a_change(&w);
     keeper_save(w.keeper, false);
     steps(&w, 8);
     assert_records(&w, KEEPER_CHECKPOINT, 1, "1d");
-    keeper_raise(w.keeper, LEVEL_HIGHEST);
+    keeper_raise(w.keeper, FORMAT_LEVEL);
     restart_machine(&w);
-    assert_int_equal(keeper_level(w.keeper), LEVEL_HIGHEST);
+    assert_int_equal(keeper_level(w.keeper), FORMAT_LEVEL);
     close_world(&w);
 }
 
@@ -620,7 +620,7 @@ static void files_of_an_unknown_level_are_refused(void **state) {
     struct buf error = {0};
     open_world(&w, 1, SYNC_ALWAYS);
     commit_a_change(&w);
-    keeper_raise(w.keeper, LEVEL_HIGHEST + 1);
+    keeper_raise(w.keeper, FORMAT_LEVEL + 1);
     struct keeper_config config = {.disk = w.disk, .shards = w.shards, .shard_count = SHARDS, .replicas = replicas_new(), .cluster = "c", .logs = true};
     struct keeper *other = keeper_new(&config);
     assert_int_equal(keeper_recover(other, 0, &w.recovery, &error), STATUS_ERR_VERSION);
@@ -1161,7 +1161,7 @@ static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void *
     restart(&peer);
     open_world(&w, 2, SYNC_EVERYSEC);
     struct key_ref ref = shard_ref(w.shards[0], bytes_str("k"));
-    shard_set_level(w.shards[0], LEVEL_HIGHEST);
+    shard_set_level(w.shards[0], FORMAT_LEVEL);
     shard_patch(w.shards[0], ref, 2000, bytes_str("base"), w.now.wall_ms);
     keeper_dirty(w.keeper, 0);
     assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
@@ -1189,7 +1189,7 @@ static void open_nodes(struct world *nodes, unsigned count, uint64_t seed) {
         open_world(&nodes[i], seed, SYNC_EVERYSEC);
         nodes[i].incarnation = UINT64_C(100) * (i + 1);
         restart(&nodes[i]);
-        shard_set_level(nodes[i].shards[0], LEVEL_HIGHEST);
+        shard_set_level(nodes[i].shards[0], FORMAT_LEVEL);
     }
 }
 
@@ -1283,7 +1283,7 @@ static void unwritten_records_stay_within_the_budget_of_a_full_node(void **state
         open_world(&w, 2, SYNC_EVERYSEC);
         w.queues = &queues;
         restart(&w);
-        shard_set_level(w.shards[0], LEVEL_HIGHEST);
+        shard_set_level(w.shards[0], FORMAT_LEVEL);
         for (int i = 0; i < 2 * patches; i++) shard_patch(w.shards[0], shard_ref(w.shards[0], bytes_str("long")), 2000, bytes_str("x"), w.now.wall_ms);
         for (uint8_t i = 0; i < 30; i++) {
             shard_set(peer.shards[0], shard_ref(w.shards[0], bytes_of(&i, 1)), bytes_of(value, sizeof value), false, w.now.wall_ms);

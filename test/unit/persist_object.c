@@ -222,8 +222,8 @@ static void newer_versions_are_distinguished_from_damage(void **state) {
         size_t at;
         uint8_t byte;
         enum status want;
-    } cases[] = {{VERSION_AT, 1, STATUS_OK}, {VERSION_AT, LEVEL_HIGHEST, STATUS_OK},
-                 {VERSION_AT, LEVEL_HIGHEST + 1, STATUS_ERR_VERSION}, {VERSION_AT, 0, STATUS_ERR_VERSION}, {FLAGS_AT, 8, STATUS_ERR_VERSION},
+    } cases[] = {{VERSION_AT, 1, STATUS_OK}, {VERSION_AT, FORMAT_LEVEL, STATUS_OK},
+                 {VERSION_AT, FORMAT_LEVEL + 1, STATUS_ERR_VERSION}, {VERSION_AT, 0, STATUS_ERR_VERSION}, {FLAGS_AT, 8, STATUS_ERR_VERSION},
                  {FLAGS_AT + 1, 1, STATUS_ERR_VERSION}, {FLAGS_AT, 5, STATUS_ERR_MALFORMED}, {BODY_AT, 3, STATUS_ERR_MALFORMED},
                  {BODY_AT, 5, STATUS_ERR_MALFORMED}, {PLAIN_AT, 3, STATUS_ERR_MALFORMED}};
     struct keyring keys = keys_of("", "c");

@@ -7,7 +7,7 @@
  *
  * lattice/transfer/late_changes.h brings both to the key's new group. Each attempt to migrate a shard has a ballot, which is a timestamp.
  * Its **seal** says that its tombstones are complete, and for which slots. All of this is stored in hidden hashes of the shard, so it is
- * replicated and persisted with the keys. It needs format level 3.
+ * replicated and persisted with the keys.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_TRANSFER_TOMBSTONES_TOMBSTONES_H

@@ -356,20 +356,7 @@ static void anneal_forget(struct call *call) {
         resp_error(call->out, "ERR no such node");
 }
 
-static void anneal_upgrade(struct call *call) {
-    struct buf error = {0};
-    int next = gossip_level(call->node->gossip) == LEVEL_FIRST ? LEVEL_SECOND : LEVEL_HIGHEST;
-    buf_printf(&error, "ERR every member must be up and know format level %d (ANNEAL FORGET removes one that is lost): ", next);
-    bool loading = atomic_load(&call->session->host->loading), raised = !loading && node_upgrade(call->node, &error) == STATUS_OK;
-    buf_put_byte(&error, 0);
-    if (loading)
-        resp_error(call->out, "LOADING this node has just started, and does not know the members yet");
-    else if (raised)
-        resp_status(call->out, "OK");
-    else
-        resp_error(call->out, (const char *)error.data);
-    buf_fini(&error);
-}
+static void anneal_upgrade(struct call *call) { resp_status(call->out, "OK"); }
 
 #define CLUSTER (COMMAND_READ | COMMAND_ALONE | COMMAND_LOADING)
 #define CHANGES "-readonly @admin @dangerous"
@@ -396,8 +383,8 @@ static const struct command rows[] = {
      .on_leaf = ON_LEAF_REFUSED},
     {"anneal|token", anneal_token, 2, COMMAND_READ | COMMAND_ALONE | COMMAND_CLIENT, NO_KEYS, "", "", "1.0.0", "O(1)",
      "Get a text that stands for all that this connection has written and read; pass it to ANNEAL AWAIT on another node", .fan_out = FAN_OUT_TOKEN},
-    {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(N) for N nodes",
-     "Raise the cluster to the highest format level that all members know; after that no node can go back to a release that lacks it",
+    {"anneal|upgrade", anneal_upgrade, 2, CLUSTER, NO_KEYS, CHANGES, "", "1.0.0", "O(1)",
+     "Confirm that the node is at the highest format level, which it always is",
      .on_leaf = ON_LEAF_REFUSED, .audit = secret_hidden},
     COMMAND_HELP("anneal", ""),
 };

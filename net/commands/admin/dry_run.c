@@ -31,7 +31,7 @@ bool dry_run_is_declared(const struct call *script, const struct call *command) 
 static struct node *copies_new(const struct node *of) {
     struct node_config config = {.clock = of->clock, .shards = 1, .cluster_name = of->cluster_name, .node_id = 1};
     config.gossip = (struct gossip_config){GOSSIP_CONFIG_DEFAULT};
-    config.gossip.level = LEVEL_SECOND;
+    config.has_raft_format = true;
     return node_new(&config);
 }
 

@@ -78,9 +78,7 @@ static bool read_options(struct call *call, size_t at, struct request *r) {
     return true;
 }
 
-static bool has_safe_migration(const struct call *call) { return gossip_level(node_wide(call->node)) >= LEVEL_SAFE_MIGRATION; }
-
-/* A plan from below level 3 names no drained groups. An empty group then counts as drained if it has a node that is older than the plan. */
+/* A stored plan of release 0.2.0 names no drained groups. An empty group then counts as drained if it has a node that is older than the plan. */
 static bool was_drained(const struct overview *o, const struct group_line *l) {
     if (l->share.planned || !l->nodes) return false;
     if (o->map.plan.drained.len) return plan_has_drained(&o->map, &l->name);
@@ -117,16 +115,13 @@ static bool may_move(const struct overview *o, const struct group_size *sizes, b
         if (changes && !l->nodes_up)
             return BUF_FAIL(why, "this node reaches no node of the group '%s', whose slots would change; start its nodes first",
                             l->name.text);
-        if (changes && !l->is_leveled)
-            return BUF_FAIL(why, "the group '%s' is at format level 1; send ANNEAL UPGRADE to one of its nodes first", l->name.text);
         if (needs_rooms && (changes || will.planned) && !sizes[l - o->lines].fullest)
-            return BUF_FAIL(why, "the group '%s' has not announced its room; try again when it is up and at format level 3, or add FORCE",
-                            l->name.text);
+            return BUF_FAIL(why, "the group '%s' has not announced its room; try again when it is up, or add FORCE", l->name.text);
     }
     return true;
 }
 
-/* A node that is down counts with its last announcement. Below level 3, that has neither flag. */
+/* A node that is down counts with its last announcement. */
 static bool loses_persistence(const struct overview *o, const struct group_id *from, const struct group_id *to) {
     bool persists = false;
     ROSTER_EACH (f, &o->nodes) {
@@ -165,7 +160,7 @@ static unsigned slots_to_move(const struct call *call, const struct overview *o)
     return left;
 }
 
-/* This node's own announcement may be old, and has no profile below level 3. */
+/* This node's own announcement may be old. */
 static void sum_cross_slot(const struct call *call, const struct overview *o, struct buf *out) {
     struct buf sums = {0};
     struct profile own;
@@ -231,9 +226,9 @@ static void spread(struct call *call, struct overview *o, const struct request *
                    o->map.founded ? "ERR no other group is up that could take the slots" : "ERR no group has slots yet; the log says why");
         return;
     }
-    if (has_safe_migration(call)) remember_drained(o, r->drained);
+    remember_drained(o, r->drained);
     const struct group_size *overfull = sizing_plan(o, sizes, call->node->shard_count, (uint64_t)call->now_ms, (uint64_t)r->limit);
-    if (may_move(o, sizes, has_safe_migration(call) && !r->forces, &refusal) && !r->forces && keeps_persistence(o, &refusal) && overfull)
+    if (may_move(o, sizes, !r->forces, &refusal) && !r->forces && keeps_persistence(o, &refusal) && overfull)
         put_overflow(&o->lines[overfull - sizes], overfull, &refusal);
     sum_cross_slot(call, o, &cross_slot);
     if (r->previews) {
@@ -251,8 +246,6 @@ static void spread(struct call *call, struct overview *o, const struct request *
 static void cancel(struct call *call, struct overview *o, const struct request *r) {
     if (plan_is_reached(&o->map)) {
         resp_error(call->out, "ERR this node knows of no plan that is running");
-    } else if (!has_safe_migration(call)) {
-        resp_error(call->out, "ERR a plan can be cancelled from format level 3 on; send ANNEAL UPGRADE first");
     } else {
         remember_drained(o, NULL);
         unsigned moving = plan_cancel(&o->map, call->node->shard_count, (uint64_t)call->now_ms, (uint64_t)r->limit);

@@ -134,21 +134,15 @@ static void cmd_unrevoke(struct call *call) {
     const struct progress *kept = wait_state(call->session, &ENDING);
     struct progress was = kept ? *kept : (struct progress){.moved_us = call->mono_us, .database = call->database};
     struct search s = {call, call->argv[1], .ends = true, .cursor = was.cursor, .count = was.count};
-    struct gossip *gossip = host_front(call->session->host)->node->gossip;
-    bool may_pause = !call->session->host->front, may_rise = gossip_level_may_rise(gossip),
-         has_level = gossip_level(gossip) >= LEVEL_UNREVOKE;
+    bool may_pause = !call->session->host->front;
     if (!read_options(call, &s)) return;
     if (s.user.len && owners_are_shared(call->session, s.user)) {
         resp_error(call->out, "ERR another user's name has the same hash, so its revocations would end too; use a pattern without USER");
         return;
     }
-    if (!has_level && !(may_rise && may_pause)) {
-        resp_error(call->out, "ERR UNREVOKE needs format level 3; send ANNEAL UPGRADE when all nodes run this release");
-        return;
-    }
     s.want = may_pause ? SLICE : INT64_MAX;
     call->database = was.database;
-    if (has_level) call_each_shard(call, (uint32_t)(s.cursor / TABLE_TAGS), end_in_shard, &s);
+    call_each_shard(call, (uint32_t)(s.cursor / TABLE_TAGS), end_in_shard, &s);
     bool has_moved = s.cursor != was.cursor;
     if (s.cursor == end_of_cursors(call))
         resp_integer(call->out, (int64_t)s.count);

@@ -93,8 +93,7 @@ static void sentinel_master(struct call *call) {
     buf_fini(&s.list);
 }
 
-/* Returns the node's port of the kind that this client is connected to. 0: the node has none, or cannot announce it below format level
- * 3. */
+/* Returns the node's port of the kind that this client is connected to. 0: the node has none. */
 static uint16_t port_as_sentinel(const struct session *s, const struct sentinel_node *node) {
     if (!s->sentinel_port) return node->port;
     return s->sentinel_port == SENTINEL_PORT_TLS ? node->profile.sentinel_tls_port : node->profile.sentinel_port;

@@ -54,7 +54,7 @@ static const char *take_wish(struct bytes name, struct bytes value, unsigned *wi
     return NULL;
 }
 
-/* The decided keys in the file of SYNC. The leader exports all of them at one moment. From format level 3 on it keeps a long
+/* The decided keys in the file of SYNC. The leader exports all of them at one moment. It keeps a long
  * export on its disk, and the client's node fetches that in pages.
  *
  *   SYNC                     -> "+" version count keys [pages]       packed as core/pack.h says; `keys` is empty if there are pages
@@ -66,7 +66,6 @@ struct sync_decided {
 };
 
 #define PAGE_BYTES (2U << 20)
-#define REPLY_BYTES_MAX (UINT64_C(1) << 32) /* applies below format level 3, where one reply is copied several times */
 
 /* ---------------------------------------------------------------- the leader */
 
@@ -118,12 +117,10 @@ static void sync_decided_export(struct call *call) {
     export.skips = export.arg ? is_merged : NULL;
     struct spool *keys = export_all(call, &export);
     size_t reply_at = call->out->len;
-    bool has_pages = spool_chunks(keys) > 1 && gossip_level(call->session->host->front->node->gossip) >= LEVEL_RAFT_PARTS;
+    bool has_pages = spool_chunks(keys) > 1;
     keep_export(call->session, has_pages ? keys : NULL);
     if (!keys) {
         resp_error(call->out, "ERR a decided key has a type that the leader's version of anneal does not know, or that Redis lacks");
-    } else if (!has_pages && spool_bytes(keys) > REPLY_BYTES_MAX) {
-        resp_error(call->out, "ERR an export of more than 4 GiB of decided keys needs format level 3; send ANNEAL UPGRADE");
     } else {
         buf_put_byte(call->out, '+');
         pack_number(call->out, export.version);

@@ -431,7 +431,7 @@ static void run_steps(struct call *call, const struct steps *steps) {
     struct scratch scratch;
     struct bytes old = place_text(&place, &scratch), text = old;
     struct buf copy = {0};
-    if (steps->len && shard_patches_in_place(place.shard, place.key, old.len)) {
+    if (steps->len && shard_patches_in_place(old.len)) {
         run_steps_in_place(call, &place, steps, old.len);
         return;
     }

@@ -63,16 +63,14 @@ static bool purge(struct call *call, uint32_t index, void *arg) {
 }
 
 /* Decided keys have no tags. The client's node purges the merged keys once the script's writes are committed. */
-static bool purge_after_commit(struct call *call) {
+static void purge_after_commit(struct call *call) {
     for (size_t i = 1; i < call->argc - is_soft(call); i++)
-        if (!reply_posts_add(call->session, POST_PURGE, call->argv[i], bytes_str(is_soft(call) ? "soft" : "")))
-            return call_fail(call, "ERR PURGE in a script on decided keys needs format level 3; send ANNEAL UPGRADE");
-    return true;
+        reply_posts_add(call->session, POST_PURGE, call->argv[i], bytes_str(is_soft(call) ? "soft" : ""));
 }
 
 static void cmd_purge(struct call *call) {
     if (!is_forwarded(call) || !call->session->host->front) call_shard(call, call->node->purges.shard, purge, NULL);
-    else if (!purge_after_commit(call)) return;
+    else purge_after_commit(call);
     resp_status(call->out, "OK");
 }
 

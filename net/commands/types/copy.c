@@ -156,9 +156,8 @@ static uint64_t do_slice(struct slices *job, struct call *call, struct place *fr
     return moves && begin_delete(call, from, REMOVAL_DELETED) ? DELETES_SOURCE : DONE;
 }
 
-static bool is_worth_slices(const struct place *from, const struct place *to) {
-    return from->type != KEY_STRING && key_field_count(from->key, from->type) > shard_step_most(from->shard) &&
-           shard_level(to->shard) >= LEVEL_SLICED_COPIES;
+static bool is_worth_slices(const struct place *from) {
+    return from->type != KEY_STRING && key_field_count(from->key, from->type) > shard_step_most(from->shard);
 }
 
 static bool go_on(struct slices *job, struct call *call, bool moves) {
@@ -179,7 +178,7 @@ bool copy_key(struct call *call, struct place *from, struct place *to, bool move
     if (from->type == KEY_UNKNOWN)
         return call_fail(call,
                          "ERR the value has a type that this version of anneal does not know, so it cannot be copied or renamed here");
-    struct slices *job = is_worth_slices(from, to) ? slices_begin(call) : NULL;
+    struct slices *job = is_worth_slices(from) ? slices_begin(call) : NULL;
     if (job) {
         slices_reserve(job, call, from);
         slices_reserve(job, call, to);

@@ -89,8 +89,7 @@ static void cmd_restore(struct call *call) {
     const struct rdb_value *value = call->session && call->session->imports ? call->session->imports->restores : NULL;
     if (!read_ttl(call, &ttl) || (!value && !restore_read(call, call->argv[3], &read, &work))) return;
     if (!value) value = &read;
-    bool may = !value->fields_expire || call_may_expire_fields(call, place.shard);
-    if (may && find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY))) {
+    if (find_expiry(call, ttl, o.absolute, &at_ms) && (at_ms > call->now_ms || !o.replace || call_may_end(call, ENDS_ANYWAY))) {
         restore_value(call, &place, value, at_ms);
         resp_status(call->out, "OK");
     }

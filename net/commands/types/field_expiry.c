@@ -117,11 +117,9 @@ static bool has_passed(const struct call *call, const struct request *r) {
     return r->has_time && r->at_ms != FIELD_KEEPS_EXPIRY && r->at_ms <= call->now_ms;
 }
 
-/* False: the command waits for the format level, or an error was appended. */
+/* False: an error was appended. */
 static bool may_write(struct call *call, const struct request *r) {
-    if (has_passed(call, r)) return !r->place.key || key_field_count(r->place.key, KEY_HASH) > r->count || call_may_end(call, ENDS_IF_HERE);
-    bool expires = r->has_time && r->at_ms != FIELD_KEEPS_EXPIRY && r->at_ms != EXPIRY_NEVER;
-    return !expires || call_may_expire_fields(call, r->place.shard);
+    return !has_passed(call, r) || !r->place.key || key_field_count(r->place.key, KEY_HASH) > r->count || call_may_end(call, ENDS_IF_HERE);
 }
 
 /* ----------------------------------------------------------------- commands */

@@ -146,7 +146,7 @@ static void cmd_pfadd(struct call *call) {
     bool good = true;
     if (!read_text(call, &place, &scratch, &old)) return;
     struct raises raises;
-    if (place.key && hll_is_dense(old) && shard_patches_in_place(place.shard, place.key, old.len) && find_raises(call, old, &raises)) {
+    if (place.key && hll_is_dense(old) && shard_patches_in_place(old.len) && find_raises(call, old, &raises)) {
         if (raises.count) raise_in_place(call, &place, old, &raises);
         resp_integer(call->out, raises.count > 0);
         return;

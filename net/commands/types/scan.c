@@ -281,7 +281,7 @@ static void cmd_keys(struct call *call) {
 
 bool call_needs_names(const struct call *call) {
     if (call->command->handler != cmd_scan && call->command->handler != cmd_keys) return false;
-    return may_lack_names(call->node) && call->session->host->ports.run && gossip_level(call->node->gossip) >= LEVEL_EVICTED_NAMES;
+    return may_lack_names(call->node) && call->session->host->ports.run;
 }
 
 void call_prefetch_names(const struct call *call) {

@@ -20,9 +20,7 @@ size_t unnamed_count(const struct unnamed_keys *u) { return count_of(&u->batch.k
 
 /* ------------------------------------------------------------- finding keys */
 
-static bool asks_peers(const struct call *call, const struct shard *shard) {
-    return shard_lacked_count(shard) && call->session && gossip_level(call->node->gossip) >= LEVEL_EVICTED_NAMES;
-}
+static bool asks_peers(const struct call *call, const struct shard *shard) { return shard_lacked_count(shard) && call->session; }
 
 static bool first_evicted(const struct call *call, const struct shard *shard, uint32_t cursor, uint64_t *hash) {
     return asks_peers(call, shard) && shard_evicted_keys(shard, (uint64_t)cursor << (64 - TABLE_TAG_BITS), hash, 1);

@@ -294,17 +294,12 @@ static void note_leader(struct voter *v, const struct raft_message *m) {
     timeouts_note_leader(v);
 }
 
-static void note_vote(struct voter *v, const struct raft_request_vote_result *r) {
-    if (r->vote_granted && !r->pre_vote && r->term == v->raft_log.term) timeouts_note_granted(v);
-}
-
 void consensus_receive(struct voter *v, struct raft_message *message, const struct raft_log_snapshot *snapshot) {
     char address[ADDRESS_BYTES];
     struct raft_message from = *message;
     address_of(node_at(message->server_address), message->server_id, address);
     from.server_address = address;
     if (from.type == RAFT_APPEND_ENTRIES) note_leader(v, &from);
-    if (from.type == RAFT_REQUEST_VOTE_RESULT) note_vote(v, &from.request_vote_result);
     if (from.type == RAFT_APPEND_ENTRIES_RESULT) entries_answered(v, peer_of(v, node_at(address)), &from);
     if (from.type == RAFT_REQUEST_VOTE)
         receive_request(v, &from);

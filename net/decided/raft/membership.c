@@ -157,7 +157,7 @@ static void listen_as_spare(struct voter *v, bool has_joined) {
     if (v->raft_log.lineage.id || !has_joined) return;
     if (!v->member.listens_us || is_partitioned(v)) v->member.listens_us = v->now_us;
     bool has_listened = v->now_us - v->member.listens_us >= LISTEN_MS * MS || is_alone(v);
-    if (has_listened && gossip_level(v->config.group) > LEVEL_FIRST && !joins_founders(v)) promise(v);
+    if (has_listened && !gossip_awaits_cluster(v->config.group) && !joins_founders(v)) promise(v);
 }
 
 /* ------------------------------------------------------------------- ending */

@@ -87,7 +87,6 @@ struct voter {
 
     struct {
         int64_t voted_us;    /* 0: this voter waits for no election's result */
-        int64_t answer_us;   /* how long the last vote for this voter took to arrive */
         int64_t transfer_us; /* when this leader began to hand over */
     } election;              /* timeouts.c */
 
@@ -196,7 +195,6 @@ void timeouts_tick(struct voter *v);
 void timeouts_hold(struct voter *v);                         /* call it before the library checks its timers */
 void timeouts_note_vote(struct voter *v);                    /* a term or vote is synced */
 void timeouts_note_pre_vote(struct voter *v, uint64_t node); /* this voter has granted a pre-vote */
-void timeouts_note_granted(struct voter *v);                 /* a vote for this voter has arrived */
 void timeouts_note_leader(struct voter *v);
 
 /* snapshots.c: takes new snapshots, and ships them to voters that lack entries. */

@@ -107,12 +107,11 @@ void succession_tick(struct voter *v) {
     note_limits(v, &membership);
     if (v->announced.capacity.limit > v->announced.summary.bytes) v->succession.had_room_us = v->now_us;
     if (!v->leadership) return;
-    unsigned room = gossip_level(v->config.gossip) >= LEVEL_VOTER_REPORTS ? HAS_ROOM : 0; /* lower format levels do not announce capacity */
     v->succession.has_successor = successor(v, &membership, IS_UP | HAS_ROOM);
     if (disk_hangs(v))
         yield(v, &membership, IS_HEALTHY, "its disk does not answer");
     else if (v->disk.snapshot_failed)
-        yield(v, &membership, IS_HEALTHY | room, "it cannot write its snapshot");
+        yield(v, &membership, IS_HEALTHY | HAS_ROOM, "it cannot write its snapshot");
     else if (v->now_us - v->succession.had_room_us > FULL_MS * MS)
         yield(v, &membership, IS_HEALTHY | HAS_ROOM, "it has reached maxmemory");
     else if (v->config.voter_only)

@@ -26,15 +26,9 @@ static int64_t longest_trip_us(struct voter *v) {
     return longest_us;
 }
 
-/* Below level 3 voters announce no sync times, so this voter goes by its own, and by how long it has waited for a vote. */
-static int64_t majority_sync_ms(struct voter *v) {
-    if (gossip_level(v->config.gossip) >= LEVEL_VOTER_REPORTS) return voter_table_sync_ms(v->config.voter_table);
-    return max_i64(storage_slowest_us(v), v->election.answer_us) / MS;
-}
-
 void timeouts_tick(struct voter *v) {
     if (!v->raft.runs) return;
-    v->sync_ms = (unsigned)min_i64(majority_sync_ms(v), VOTERS_SYNC_MS_MAX);
+    v->sync_ms = (unsigned)min_i64(voter_table_sync_ms(v->config.voter_table), VOTERS_SYNC_MS_MAX);
     int64_t trip_ms = longest_trip_us(v) / MS;
     v->trip_ms = trip_ms < VOTERS_TRIP_MS_MAX ? (unsigned)trip_ms : VOTERS_TRIP_MS_MAX;
     unsigned least_ms = v->config.election_ms, was_ms = v->raft.raft.election_timeout, ms = TRIPS_AN_ELECTION * v->trip_ms;
@@ -67,13 +61,9 @@ void timeouts_note_pre_vote(struct voter *v, uint64_t node) {
     c->has_pre_vote = true;
 }
 
-void timeouts_note_granted(struct voter *v) {
-    if (v->election.voted_us) v->election.answer_us = v->now_us - v->election.voted_us;
-}
-
 void timeouts_note_leader(struct voter *v) {
     if (v->election.voted_us) forget_pre_votes(v);
-    v->election.voted_us = v->election.answer_us = 0;
+    v->election.voted_us = 0;
 }
 
 static bool is_within_syncs(const struct voter *v, int64_t since_us, unsigned syncs) {

@@ -77,7 +77,7 @@ uint64_t voter_submit_spool(struct voter *v, uint64_t leadership, struct spool *
         buf_put_byte(&piece, (i ? 0 : PROPOSAL_FIRST) | (i + 1 < count ? 0 : PROPOSAL_LAST));
         bool is_read = spool_read(proposal, i, &piece);
         piece.data = mem_realloc(piece.data, piece.cap = piece.len);
-        if (gossip_level(v->config.group) >= LEVEL_RAFT_PARTS) piece_compress(&piece);
+        piece_compress(&piece);
         voter_lock(v);
         bool follows = is_read && leadership == v->leadership && (!i || index == raft_log_last(&v->raft_log));
         index = follows ? consensus_submit(v, RAFT_COMMAND, &piece) : 0;
@@ -186,7 +186,6 @@ static void announce_if_due(struct voter *v) {
                              v->raft_log.lineage.id,
                              v->leadership,
                              v->announced.rule_index,
-                             gossip_level(v->config.group),
                              v->announced.capacity.maxmemory,
                              v->announced.capacity.offered > v->announced.summary.bytes,
                              min_u64(own_sync_ms(v), 2 * VOTER_ANNOUNCE_EVERY_MS) / LOOK_MS, /* other voters' timers must adapt early */
@@ -260,7 +259,6 @@ static bool read_raft_log(struct voter *v, struct buf *error) {
         return BUF_FAIL(error, "cannot use %s in dir: %s", RAFT_LOG_FILE,
                         status == STATUS_ERR_VERSION ? "a later release has written it" : status_text(status));
     }
-    if (v->raft_log.id) gossip_level_found(v->config.group, LEVEL_RAFT);
     membership_begin(v, status == STATUS_ERR_MALFORMED);
     return true;
 }

@@ -22,7 +22,7 @@ struct voter_config {
     uint64_t log_bytes; /* a longer Raft log is compacted once it also exceeds half the keys' size. As much is kept before the snapshot */
     size_t piece_bytes; /* longer proposals take several entries, so that heartbeats pass between them */
     struct waker own, reader; /* wake the thread of voter_step, and the one that polls voter_look */
-    struct gossip *group;     /* the gossip of this node's data, which has the time and the format level */
+    struct gossip *group;     /* the gossip of this node's data, which has the time */
     bool is_election_set;     /* false: election_ms is a minimum, and grows with the round trip */
     bool voter_only;          /* the node holds no merged keys */
     struct waker writer;

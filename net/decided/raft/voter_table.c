@@ -126,17 +126,15 @@ static void send_announcement(struct voter_table *t, const struct voter_announce
         pack_number(&out, own->summary.databases[i].expiring);
     }
     pack_text(&out, rule);
-    if (gossip_level(t->config.gossip) >= LEVEL_VOTER_REPORTS) {
-        pack_number(&out, own->trip_ms);
-        pack_number(&out, own->sync_ms);
-        pack_number(&out, own->capacity.maxmemory);
-        pack_number(&out, own->capacity.limit);
-        pack_number(&out, own->capacity.offered);
-        pack_number(&out, own->is_voter_only);
-        for (size_t i = 0; i < databases; i++) {
-            pack_number(&out, own->summary.ttls[i].mean_ms);
-            pack_number(&out, own->summary.ttls[i].timed_hashes);
-        }
+    pack_number(&out, own->trip_ms);
+    pack_number(&out, own->sync_ms);
+    pack_number(&out, own->capacity.maxmemory);
+    pack_number(&out, own->capacity.limit);
+    pack_number(&out, own->capacity.offered);
+    pack_number(&out, own->is_voter_only);
+    for (size_t i = 0; i < databases; i++) {
+        pack_number(&out, own->summary.ttls[i].mean_ms);
+        pack_number(&out, own->summary.ttls[i].timed_hashes);
     }
     gossip_announce(t->config.gossip, TOPIC_VOTERS, buf_bytes(&out));
     buf_fini(&out);
@@ -167,9 +165,7 @@ static bool read_announcement(struct bytes bytes, struct voter_announcement *out
         out->summary.databases[i].expiring = unpack_number(&u);
     }
     *rule = unpack_text(&u);
-    if (unpack_more(&u)) out->trip_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
-    out->capacity = VOTER_CAPACITY_UNKNOWN;
-    if (!unpack_more(&u)) return !u.bad;
+    out->trip_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
     out->sync_ms = (unsigned)unpack_at_most(&u, UINT32_MAX);
     out->capacity.maxmemory = unpack_number(&u);
     out->capacity.limit = unpack_number(&u);

@@ -23,7 +23,7 @@ enum voter_role { VOTER_OBSERVER, VOTER_SPARE, VOTER_FOUNDING, VOTER_FOLLOWER, V
 struct summary {
     uint64_t bytes;
     struct database_counts databases[DATABASES_MAX];
-    struct database_ttls ttls[DATABASES_MAX]; /* only the leader's, from format level 3 on */
+    struct database_ttls ttls[DATABASES_MAX]; /* only the leader's */
 };
 
 /* Bytes of decided keys that a voter can hold. UINT64_MAX: no limit. */
@@ -46,7 +46,7 @@ struct voter_announcement {
     bool is_committed;               /* the sender leads, and its membership is committed */
     uint64_t lags[RAFT_MEMBERS_MAX]; /* from a leader: how many committed entries each member lacks */
     struct summary summary;
-    /* The fields below are sent after the rule, from format level 3 on. */
+    /* The fields below are sent after the rule. */
     unsigned trip_ms; /* round trip to the sender's farthest voter */
     unsigned sync_ms; /* the sender's slowest recent disk write, which may still be in progress */
     struct voter_capacity capacity;

@@ -24,7 +24,6 @@ void replica_fini(struct replica *r) {
 
 void replica_reset(struct replica *r) {
     struct gossip_config gossip = {GOSSIP_CONFIG_DEFAULT};
-    gossip.level = LEVEL_RAFT; /* the format of the Raft log, snapshots and backups, whatever the cluster's level */
     replica_fini(r);
     r->node = node_new(&(struct node_config){.clock = r->front->clock,
                                              .shards = 1,
@@ -33,6 +32,7 @@ void replica_reset(struct replica *r) {
                                              .large = r->front->large,
                                              .removal_bytes = r->front->removal_bytes / 4,
                                              .front = r->front,
+                                             .has_raft_format = true,
                                              .log_bytes_max = UINT64_C(1) << 40,
                                              .gossip = gossip});
     r->replay = (struct replay){r->node->shards, 1, .replicas = r->node->replicas};

@@ -83,13 +83,12 @@ static bool rule_members_have_one_order(struct rule_members *all) {
     return true;
 }
 
-static void rule_members_connect(struct rule_members *all, bool only_self) {
+static void rule_members_connect(struct rule_members *all) {
     struct gossip *g = all->mail.gossip;
     struct member_line *roll;
     size_t count = gossip_current_members(g, &roll);
-    if (only_self) count = 1;
     uint64_t bridged[GOSSIP_LINKS];
-    size_t bridged_count = only_self ? 0 : gossip_bridged_nodes(g, bridged);
+    size_t bridged_count = gossip_bridged_nodes(g, bridged);
     all->at = mem_zero(count + bridged_count, sizeof *all->at);
     all->missing = 0;
     for (size_t i = 0; i < count; i++) {
@@ -256,7 +255,7 @@ struct rule_coordinator {
     struct buf logged_obstacle;
     /* The present attempt, to copy or to sweep. */
     enum stage stage;
-    bool has_logged_phases, has_pulled, has_pushed;
+    bool has_pulled, has_pushed;
     uint64_t pushed_keys;
     int64_t order_asks_us, order_until_us;
     struct demand room; /* before the first copy */
@@ -267,7 +266,6 @@ struct rule_coordinator {
 
 static struct node *decided_node(const struct rule_coordinator *c) { return c->config.host->node; }
 static uint64_t maxmemory(const struct rule_coordinator *c) { return atomic_load(&c->front->node->room.most); }
-static bool has_logged_phases(const struct rule_coordinator *c) { return gossip_level(node_wide(c->front->node)) >= LEVEL_RULE_CHANGES; }
 static bool sweeps(const struct rule_coordinator *c) { return c->phase == RULE_SWEEPING; }
 
 static void enter(struct rule_coordinator *c, enum stage stage) {
@@ -296,16 +294,12 @@ static void serve_phase(struct rule_coordinator *c) {
     buf_fini(&text);
 }
 
-/* Below format level 3, other nodes know only plain rules, and no phase outlives the leadership. */
 static void log_phase(struct rule_coordinator *c, enum rule_phase phase) {
     const struct replica *replica = c->config.replica;
     struct buf text = {0};
     c->phase = phase;
     c->is_cleared = false;
-    if (c->has_logged_phases)
-        write_state(c, phase, &text);
-    else
-        buf_put_bytes(&text, buf_bytes(&c->current));
+    write_state(c, phase, &text);
     if (!bytes_equal(buf_bytes(&text), buf_bytes(&replica->rule)) || (!replica->rule_number && !c->is_first)) {
         c->config.log_rule(c->config.arg, buf_bytes(&text));
         c->log.is_committed = c->log.is_stored = false;
@@ -400,15 +394,6 @@ static bool is_due(const struct rule_coordinator *c) {
     return c->is_first || (!bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current)) && voters_agree(c));
 }
 
-/* Below format level 3, only the leader's own node takes part. */
-static bool reaches_all_groups(struct rule_coordinator *c) {
-    const struct node *mesh = c->front->node->mesh;
-    if (c->has_logged_phases || sweeps(c) || !mesh || !gossip_has_other_groups(mesh->gossip)) return true;
-    if (!c->is_first) return rule_members_fail(&c->members, 0, "with several groups, a change needs format level 3; send ANNEAL UPGRADE");
-    log_line(LOG_WARNING, "voter: below format level 3, the first rule hides the keys that it names in other groups");
-    return true;
-}
-
 /* An absent member may have keys that the new rule would hide. An operator who has recovered without any rule has given up waiting. */
 static bool has_all_members(struct rule_coordinator *c) {
     if (sweeps(c) || (c->is_first && lineage_is_recovered(c->config.lineage))) return true;
@@ -422,12 +407,11 @@ static bool begin(struct rule_coordinator *c) {
     c->order_until_us = 0;
     c->report_us = c->now_us + REPORT_MS * MS;
     if (!sweeps(c) && bytes_equal(buf_bytes(&c->next), buf_bytes(&c->current))) return commit(c), true;
-    if (!reaches_all_groups(c)) return false;
-    rule_members_connect(&c->members, !c->has_logged_phases);
+    rule_members_connect(&c->members);
     if (!has_all_members(c)) return false;
     lineage_pack(&text, c->config.lineage);
     write_state(c, sweeps(c) ? RULE_SWEEPING : RULE_COPYING, &text);
-    rule_members_ask_all(&c->members, RULE_JOIN, c->has_logged_phases, buf_bytes(&text));
+    rule_members_ask_all(&c->members, RULE_JOIN, 1, buf_bytes(&text));
     buf_fini(&text);
     enter(c, ENLISTING);
     return true;
@@ -456,7 +440,7 @@ static bool fence(struct rule_coordinator *c) {
     RULE_MEMBERS_EACH (m, &c->members)
         if (!sweeps(c) && m->warm_bytes && !fits(c)) return false;
     if (!sweeps(c)) log_phase(c, RULE_COPYING);
-    rule_members_ask_all(&c->members, RULE_FENCE, c->has_logged_phases ? c->config.replica->rule_number : 0, (struct bytes){0});
+    rule_members_ask_all(&c->members, RULE_FENCE, c->config.replica->rule_number, (struct bytes){0});
     enter(c, FENCING);
     return true;
 }
@@ -494,7 +478,7 @@ static enum rule_keys_step walk(struct rule_coordinator *c, enum rule_work work,
     bool is_quiet = c->keys.node || !shard_has_reserved(node->shards[0], NULL);
     node_unlock(node, 0);
     if (!is_quiet || !c->log.has_room) return RULE_KEYS_WAIT;
-    if (!c->keys.node) c->keys = (struct rule_keys){node, KEYS_DECIDED, c->served, work, slots, .has_logged_phases = c->has_logged_phases};
+    if (!c->keys.node) c->keys = (struct rule_keys){.node = node, .kind = KEYS_DECIDED, .rule = c->served, .work = work, .slots = slots};
     c->members.progress_us = c->now_us;
     return rule_keys_step(&c->keys, batch);
 }
@@ -552,7 +536,6 @@ static bool push(struct rule_coordinator *c) {
 /* ----------------------------------------------------------------- stepping */
 
 static bool rest(struct rule_coordinator *c) {
-    c->has_logged_phases = has_logged_phases(c);
     if (c->phase != RULE_SETTLED && !clear_replica(c)) return true;
     if (c->phase == RULE_CLEARING) end_attempt(c, RULE_SETTLED);
     measure_room(c);
@@ -630,7 +613,6 @@ struct rule_coordinator *rule_coordinator_new(const struct rule_coordinator_conf
     buf_set(&c->next, state.next);
     mailbox_init(&c->members.mail, node_wide(c->front->node), config->waker);
     serve_phase(c);
-    c->has_logged_phases = true;
     if (c->phase == RULE_COPYING) end_attempt(c, rule_may_change_to(c->served, KEYS_MERGED) ? RULE_SWEEPING : RULE_CLEARING);
     return c;
 }

@@ -34,7 +34,7 @@ static void begin_shard(struct rule_keys *k, int64_t now_ms, struct buf *records
     k->walk = (struct key_walk){
         k->node, k->shard, is_wanted, k, &k->filter, .window = k->fetches, .is_optional = true, .history = k->walk.history};
     if (k->work == RULE_PACK) key_walk_pack_revocations(&k->walk, now_ms, true, records);
-    if (k->work == RULE_DELETE && k->has_logged_phases) key_walk_end_revocations(&k->walk, now_ms);
+    if (k->work == RULE_DELETE) key_walk_end_revocations(&k->walk, now_ms);
 }
 
 static enum key_walk_slice pin(struct rule_keys *k, const struct walked_key *key) {
@@ -46,7 +46,7 @@ static enum key_walk_slice pin(struct rule_keys *k, const struct walked_key *key
 
 static enum key_walk_slice visit(struct rule_keys *k, const struct walked_key *key, int64_t now_ms, struct buf *records) {
     uint64_t bytes = key->key ? key_mem_bytes(key->key, SAMPLES) : 0;
-    k->walk.cursor.target_reads_slices = k->has_logged_phases;
+    k->walk.cursor.target_reads_slices = true;
     enum key_walk_slice slice = k->work == RULE_PACK     ? key_walk_pack_slice(&k->walk, key, now_ms, records)
                                 : k->work == RULE_DELETE ? key_walk_delete_slice(&k->walk, key, now_ms)
                                                          : pin(k, key);

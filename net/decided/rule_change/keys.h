@@ -19,7 +19,7 @@ enum rule_work {
     RULE_DELETE   /* the keys of the other kind; while the rule is copying, only those that are about to arrive */
 };
 
-/* The caller sets the fields up to has_logged_phases. The others start as 0. */
+/* The caller sets the fields up to may_skip. The others start as 0. */
 struct rule_keys {
     struct node *node;
     enum key_kinds kind; /* of that node's keys */
@@ -28,7 +28,6 @@ struct rule_keys {
     const struct slot_set *slots;                       /* NULL: all */
     bool fetches;                                       /* keys that are evicted or on the SSD count, too */
     bool may_skip;                                      /* values that no node sends are given up after a while */
-    bool has_logged_phases;                             /* the cluster has LEVEL_RULE_CHANGES */
     uint64_t keys, bytes, cold_bytes, fetched, skipped; /* so far */
     int64_t refused_us;                                 /* when the next value became unreachable; 0: it is reachable */
     struct database_order order;

@@ -32,7 +32,7 @@ struct attempt {
     struct lineage lineage;
     uint64_t rule_number;
     struct rule *rule;
-    bool is_first, has_logged_phases;
+    bool is_first;
     struct slot_set slots;
     uint64_t epoch; /* of the slot map */
     struct rule_keys pins, keys;
@@ -62,8 +62,6 @@ void rule_file_read(struct host *h) {
     if (!h->node->keeper || !expects_voters(h)) return;
     if (!record_file_read(h->node, NAME, &packed))
         log_line(LOG_WARNING, "voter: " NAME " cannot be read, so only the options decide keys until this node reaches a voter");
-    if (packed.len)
-        gossip_level_found(h->node->gossip, LEVEL_RULE_CHANGES); /* anneal-votes alone would bring the cluster back at level 2 */
     voter_table_restore_rule(table, buf_bytes(&packed));
     if (packed.len && host_rule(h) && rule_hash(host_rule(h)) != voter_table_options(table))
         log_line(LOG_NOTICE, "voter: the voters' last rule differs from the options, and its keys stay decided. If the cluster has no "
@@ -76,7 +74,7 @@ static bool rule_file_follow(struct rule_file *f, struct host *h) {
     struct buf packed = {0};
     voter_table_pack_rule(host_consensus(h)->voter_table, &packed);
     uint64_t hash = packed.len && h->node->keeper ? hash_content(buf_bytes(&packed), 0) : f->hash;
-    if (hash != f->hash && gossip_level(node_wide(h->node)) >= LEVEL_RULE_CHANGES) {
+    if (hash != f->hash) {
         enum status status = record_file_write(h->node, NAME, buf_bytes(&packed));
         if (status == STATUS_OK)
             f->hash = hash;
@@ -123,8 +121,7 @@ static enum rule_status walk(struct rule_participant *p, struct rule_keys *k, en
     if (copies && !rule_may_change_to(a->rule, work == RULE_DELETE ? KEYS_MERGED : KEYS_DECIDED)) return RULE_DONE;
     if (!k->node || k->work != work) {
         rule_keys_fini(k);
-        *k = (struct rule_keys){p->node,   KEYS_MERGED, a->rule,  work,
-                                &a->slots, fetches,     may_skip, .has_logged_phases = a->has_logged_phases};
+        *k = (struct rule_keys){p->node, KEYS_MERGED, a->rule, work, &a->slots, fetches, .may_skip = may_skip};
     }
     uint64_t fetched = k->fetched, skipped = k->skipped;
     enum rule_keys_step step = rule_keys_step(k, &a->text);
@@ -139,7 +136,7 @@ static uint64_t epoch_of(struct slot_map *map) { return map ? slot_map_holders(m
 
 static bool slots_move(const struct rule_participant *p) {
     struct slot_map *map = host_slot_map(p->host);
-    return map && p->a.has_logged_phases && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
+    return map && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
 }
 
 static void begin_attempt(struct rule_participant *p, const struct transfer_request *t) {
@@ -149,11 +146,10 @@ static void begin_attempt(struct rule_participant *p, const struct transfer_requ
     a->lineage = lineage_unpack(&u);
     a->rule = rule_new(u.rest, (struct bytes){0});
     a->is_first = rule_state_read(u.rest).is_first;
-    a->has_logged_phases = t->number;
     a->joined_us = p->now_us;
     a->epoch = epoch_of(map);
     memset(&a->slots, UINT8_MAX, sizeof a->slots);
-    if (map && a->has_logged_phases) slot_map_own_slots(map, 0, &a->slots);
+    if (map) slot_map_own_slots(map, 0, &a->slots);
 }
 
 static enum rule_status join(struct rule_participant *p, const struct transfer_request *t) {

@@ -70,7 +70,7 @@ const page_of = (address, port) => `http://${host(address)}:${port}/`;
 // The port is left out if each node has a host of its own.
 const node_name = (node, hosts, nodes) => (hosts === nodes && hosts > 1 ? host(node.address) : node.address.replace(/@\d+$/, ""));
 
-const version_of = (node) => node.version || "version unknown"; // releases before 0.5.0 do not tell theirs
+const version_of = (node) => node.version || "version unknown";
 
 // Adds to each node what it says of itself, a name, and how it is.
 function describe() {

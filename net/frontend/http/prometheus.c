@@ -104,11 +104,6 @@ static bool is_derived(const char *name) {
            ends(name, strlen(name), "_names");
 }
 
-/* `promtool check metrics` refuses a name with a unit that is not a base unit, or is abbreviated. */
-static bool has_odd_unit(const struct metric *m) {
-    return m->unit == METRIC_BITS || m->unit == METRIC_DAYS || ends(m->name, strlen(m->name), "_per_sec");
-}
-
 static bool is_plain_word(struct bytes word) {
     for (size_t i = 0; i < word.len; i++)
         if (strchr("0123456789/[", word.data[i])) return false;
@@ -129,16 +124,9 @@ static void put_kind_of_message(const char *message, struct buf *out) {
     buf_fini(&kind);
 }
 
-struct scrape {
-    bool all;
-    struct buf *out;
-};
-
 static void put_metric(void *arg, const char *prefix, const struct metric *m, const void *values) {
-    const struct scrape *scrape = arg;
-    struct buf *out = scrape->out;
+    struct buf *out = arg;
     if (m->type == METRIC_TEXT && is_derived(m->name)) return;
-    if (!scrape->all && has_odd_unit(m)) return;
     put_head(prefix, m, out);
     put_name(prefix, m, out);
     if (m->type == METRIC_TEXT) {
@@ -255,10 +243,10 @@ static void put_commands(struct host *h, struct buf *out) {
     each_error_code(h, put_error_code, out);
 }
 
-void prometheus_put(struct host *h, bool all, struct buf *out) {
+void prometheus_put(struct host *h, struct buf *out) {
     size_t count;
     struct snapshot *s = metrics_take(h);
-    metrics_each(s, put_metric, &(struct scrape){all, out});
+    metrics_each(s, put_metric, out);
     const struct member_info *members = metrics_members(s, &count);
     for (size_t i = 0; count > 1 && i < peer_metrics.count; i++) put_peer_metric(&peer_metrics.rows[i], members, count, out);
     for (size_t i = 0; count > 1 && i < region_metrics.count; i++) put_region_metric(&region_metrics.rows[i], metrics_regions(s), out);

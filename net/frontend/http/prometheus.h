@@ -8,7 +8,6 @@
 #include "core/bytes.h"
 
 struct host;
-/* `all`: also the metrics whose names promtool refuses, such as anneal_uptime_in_days. */
-void prometheus_put(struct host *h, bool all, struct buf *out);
+void prometheus_put(struct host *h, struct buf *out);
 
 #endif

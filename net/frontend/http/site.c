@@ -77,9 +77,9 @@ static void answer_readiness(struct site *site, const struct site_request *reque
 
 /* ------------------------------------------------------------------- pages */
 
-static void answer_metrics(struct site *site, const struct site_request *request, struct site_answer *out) {
+static void answer_metrics(struct site *site, struct site_answer *out) {
     out->type = "text/plain; version=0.0.4; charset=utf-8";
-    prometheus_put(site->host, !request->names || strcmp(request->names, "plain") != 0, &site->body);
+    prometheus_put(site->host, &site->body);
 }
 
 static void answer_state(struct site *site, struct user *user, struct site_answer *out) {
@@ -184,7 +184,7 @@ static void answer_page(struct site *site, const struct site_request *request, s
         out->type = "application/json";
         out->status = lookup_answer(&site->lookup, site->host, request, user, &site->body);
     } else if (strcmp(request->path, "/metrics") == 0) {
-        answer_metrics(site, request, out);
+        answer_metrics(site, out);
     } else if (failover_has_path(request->path)) {
         out->type = "application/json";
         out->status = failover_answer(site->host, request, &site->body);

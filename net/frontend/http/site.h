@@ -6,7 +6,7 @@
  * | /state.json   | what the page shows now                                                                | yes |
  * | /history.json | what the curves show: all samples, or with ?since=MS those after a time                | yes |
  * | /key.json     | ANNEAL KEY, for ?name=KEY&database=N; 202: ask again in a moment                       | yes |
- * | /metrics      | metrics for Prometheus; ?names=plain leaves out those that promtool refuses            | yes |
+ * | /metrics      | metrics for Prometheus                                                                 | yes |
  * | /healthz      | 200 if the node works, 503 if it must be started again                                 | no |
  * | /readyz       | 200 if clients should be sent here, 503 and a reason otherwise; takes ?max-lag-ms=N    | no |
  * | /v1/...       | the health checks of Redis's failover clients (failover.h)                             | of any user |
@@ -25,7 +25,7 @@ struct site;
 
 struct site_request {
     const char *method, *path;
-    const char *since, *names; /* the arguments of these names; NULL: there is none */
+    const char *since; /* the argument of this name; NULL: there is none */
     const char *key, *database;
     const char *max_lag_ms, *extend_check, *lag_tolerance_ms;
     const char *authorization; /* headers; NULL: there is none */

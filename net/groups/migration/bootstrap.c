@@ -46,12 +46,17 @@ static bool has_asked_all(struct migrator *m) {
     return atomic_load(&m->slot_map->refreshes_done) >= m->bootstrap_refresh_id && !slot_map_learned(m->slot_map);
 }
 
+static bool any_is_unsure(const struct migrator *m) {
+    ROSTER_EACH (f, &m->nodes)
+        if (roster_node_has(f, ANNOUNCEMENT_UNSURE)) return true;
+    return false;
+}
+
 void bootstrap_step(struct migrator *m) {
     struct group_id groups[GROUPS_MAX];
     if (m->map.founded || !m->stored_us) return;
     size_t count = roster_nodes_groups(&m->nodes, groups);
-    bool has_keys = m->announced.flags & ANNOUNCEMENT_HAS_KEYS,
-         is_late = m->now_us > m->loaded_us + MAPLESS_MS * MS && !(m->announced.flags & ANNOUNCEMENT_UNSURE);
+    bool has_keys = m->announced.flags & ANNOUNCEMENT_HAS_KEYS, is_late = m->now_us > m->loaded_us + MAPLESS_MS * MS && !any_is_unsure(m);
     const char *obstacle = has_keys ? obstacle_with_keys(m) : obstacle_without_keys(m, count);
     if (is_late) atomic_store(&m->slot_map->is_mapless, true);
     if (obstacle && is_late && (!m->warned_us || m->now_us > m->warned_us + WARN_MS * MS)) {

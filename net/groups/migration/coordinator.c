@@ -68,7 +68,7 @@ static void request_await(struct migrator *m, struct participant_stream *who) {
 /* Within an attempt, CLEAR tells the receiver. */
 static void request_expect(struct migrator *m) {
     struct coordinator *c = &m->coordinator;
-    for (struct participant_stream *p = c->participants; c->sends_expect && p < c->participants + c->participant_count; p++)
+    for (struct participant_stream *p = c->participants; p < c->participants + c->participant_count; p++)
         if (!p->is_source && (p != c->receiver || c->stage == ENLISTING))
             request_one(m, p, MOVE_EXPECT, c->receiver->node, (struct bytes){0});
 }
@@ -161,7 +161,6 @@ static void start_move(struct migrator *m) {
     c->step_bytes = c->keys_sent = 0;
     c->step_us = m->now_us;
     request_map(m, MOVE_TELL, 0);
-    c->sends_expect = gossip_level(m->mesh) >= LEVEL_SAFE_MIGRATION;
     request_expect(m);
     request_all(m, TO_ALL, MOVE_HOLD, 0, (struct bytes){0}); /* finds a failing disk or store before writes are frozen */
     if (c->move.done || c->move.course == COURSE_RETURN) request_await(m, c->self); /* sweep_last_attempt needs the tombstones */
@@ -179,7 +178,7 @@ static bool is_announced(const struct migrator *m) {
 /* A migration that the plan wants in part runs to its end, unless it is stuck. */
 static bool is_unwanted(const struct migrator *m) {
     const struct coordinator *c = &m->coordinator;
-    if (c->move.course != COURSE_FORWARD || gossip_level(m->mesh) < LEVEL_SAFE_MIGRATION) return c->move.course == COURSE_CANCELLED;
+    if (c->move.course != COURSE_FORWARD) return c->move.course == COURSE_CANCELLED;
     unsigned wanted = plan_slots_wanted(&m->map, &c->move);
     return !wanted || (wanted < slot_set_count(&c->slots) && c->patience_us >= STUCK_MS * MS);
 }
@@ -248,7 +247,7 @@ static unsigned choose_span_log(const struct migrator *m) {
     uint64_t most = span_bytes_most(m), bytes = 0;
     uint64_t unseen = target_bytes_per_shard(m) + atomic_load(&m->node->memory.ghosts) * GHOST_BYTES / m->node->shard_count;
     unsigned span_log = 0;
-    if (c->patience_us || gossip_level(m->node->gossip) < LEVEL_SAFE_MIGRATION) return 0;
+    if (c->patience_us) return 0;
     for (uint32_t count = 1; count <= coordinator_span_most(m) && c->move.done + count <= claim_end(&c->move, m->node->shard_count);
          count++) {
         bytes += shard_mem_about(m->node->shards[c->move.done + count - 1]) + unseen;

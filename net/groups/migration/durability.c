@@ -86,7 +86,7 @@ enum status durability_poll(struct migrator *m) {
 
 static enum status follow_mesh(struct migrator *m) {
     uint64_t hash = 0;
-    if (!m->node->keeper || gossip_level(m->node->gossip) < LEVEL_SAFE_MIGRATION) return STATUS_OK;
+    if (!m->node->keeper) return STATUS_OK;
     ROSTER_EACH (f, &m->nodes) hash = hash_content(bytes_str(f->address), hash + f->node);
     if (hash == m->durability->mesh || durability_flags(m) == ANNOUNCEMENT_VOLATILE) return STATUS_OK;
     enum status status = mesh_file_write(m->node);

@@ -7,7 +7,7 @@
  * For that, the target's nodes store a record before the first copy, and remove it unless an attempt has failed. It is a field of the hash
  * node->code without a value:
  *
- *   name := 'r' receiver-node receiver-incarnation member-node*        from format level 3 on */
+ *   name := 'r' receiver-node receiver-incarnation member-node* */
 #include "gossip/replication/grace.h"
 #include "net/groups/migration/state.h"
 
@@ -64,7 +64,7 @@ static bool shut_out_all(struct node *node) {
 bool failed_copies_begin(struct migrator *m, uint64_t receiver) {
     struct node *node = m->node;
     struct buf *record = &m->participant.copies.record;
-    if (record->len || gossip_level(node->gossip) < LEVEL_SAFE_MIGRATION) return true;
+    if (record->len) return true;
     struct replica_id process = gossip_process_of(node->gossip, receiver);
     if (!process.node || !shut_out_all(node) || !node_enter(node, node->code.shard)) return false;
     buf_put_byte(record, FIELD_PREFIX);

@@ -9,7 +9,7 @@
 #define RETRY_MS 200
 #define ANSWER_MS 10000
 
-bool handover_is_pending(const struct migrator *m) { return m->handover.is_due && gossip_level(m->node->gossip) >= LEVEL_SAFE_MIGRATION; }
+bool handover_is_pending(const struct migrator *m) { return m->handover.is_due; }
 
 static void request(struct migrator *m, enum move_request kind, uint64_t number, struct bytes text) {
     request_one(m, &m->handover.receiver, kind, number, text);

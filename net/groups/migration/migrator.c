@@ -145,18 +145,18 @@ static unsigned flags_of(struct migrator *m) {
     struct gossip *g = m->node->gossip;
     bool serves = grouped_serves(m->grouped),
          has_keys = m->loaded_us && *m->group->text && !m->map.founded && (m->has_ungrouped || databases_count_keys(m->node));
-    bool is_smaller = room_evicts(m->node) && gossip_company(g) == COMPANY_HEARD && gossip_level(g) >= LEVEL_SAFE_MIGRATION;
+    bool is_smaller = room_evicts(m->node) && gossip_company(g) == COMPANY_HEARD;
     return ANNOUNCEMENT_POSTED | (m->loaded_us ? ANNOUNCEMENT_LOADED : 0U) | (serves ? ANNOUNCEMENT_SERVES : 0U) |
            (serves && !ready_why_not(m->host) ? ANNOUNCEMENT_READY : 0U) | (has_keys ? ANNOUNCEMENT_HAS_KEYS : 0U) |
-           (gossip_level_may_rise(g) ? ANNOUNCEMENT_UNSURE : 0U) | (gossip_level(g) > LEVEL_FIRST ? ANNOUNCEMENT_LEVELED : 0U) |
+           (gossip_awaits_cluster(g) ? ANNOUNCEMENT_UNSURE : 0U) | ANNOUNCEMENT_LEVELED |
            (atomic_load(&m->node->memory.evicts) ? ANNOUNCEMENT_EVICTS : 0U) | (is_smaller ? ANNOUNCEMENT_SMALLER : 0U);
 }
 
 /* During a move the map changes with each shard, and the nodes that must know are told by the coordinator. */
 static bool has_news(const struct announcement *now, const struct announcement *last, uint64_t epoch, uint64_t last_epoch) {
     return now->flags != last->flags || now->view != last->view || now->group_view != last->group_view || epoch != last_epoch ||
-           now->has_details != last->has_details || now->capacity.maxmemory != last->capacity.maxmemory || now->holders != last->holders ||
-           now->quit_count != last->quit_count || memcmp(now->quits, last->quits, sizeof now->quits) != 0;
+           now->capacity.maxmemory != last->capacity.maxmemory || now->holders != last->holders || now->quit_count != last->quit_count ||
+           memcmp(now->quits, last->quits, sizeof now->quits) != 0;
 }
 
 static int64_t announce(struct migrator *m) {
@@ -167,9 +167,8 @@ static int64_t announce(struct migrator *m) {
     uint64_t epoch = map_epoch(&m->map) + m->map.plan.stamp;
     _Static_assert(sizeof beacon == sizeof p.beacon, "an announcement has a beacon");
     participant_list_quits(m, &p);
-    p.has_details = gossip_level(m->mesh) >= LEVEL_SAFE_MIGRATION;
     p.capacity.maxmemory = atomic_load(&m->node->room.most);
-    if (gossip_level(m->node->gossip) >= LEVEL_SAFE_MIGRATION) p.flags |= durability_flags(m) | orphans_flags(m) | returns_flags(m);
+    p.flags |= durability_flags(m) | orphans_flags(m) | returns_flags(m);
     if (!has_news(&p, &m->announced, epoch, m->announced_epoch) && m->now_us < m->announced_us + roster_every_us(m->nodes.count))
         return INT64_MAX;
     beacon.ready_since_ms = (uint64_t)m->host->started.wall_ms;

@@ -171,7 +171,7 @@ static void forget_returned_slots(struct migrator *m) {
     }
 }
 
-/* No migration has copied a write of this key from after the returned time. Claims of release 0.2.0 do not tell their time. */
+/* No migration has copied a write of this key from after the returned time. Stored claims of release 0.2.0 do not tell their time. */
 static int64_t copied_until_ms(const struct migrator *m, struct bytes stored_name) {
     const struct claim *c = claim_of(m, stored_name);
     if (c->epoch == 1 || slot_set_has(&m->orphans->witness.ended, slot_of(database_shown(stored_name)))) return 0;
@@ -327,7 +327,7 @@ static size_t add_to_batch(struct migrator *m, const struct walked_key *k, struc
     if (!dump_value(&(struct rdb_key){shard, k->key, m->node->replicas, now_ms}, DUMP_FOR_REDIS, &one.dump)) return 0;
     buf_put_bytes(&one.name, key_name(k->key));
     int64_t after_ms = one.dump.len <= LATE_BYTES_MAX ? copied_until_ms(m, buf_bytes(&one.name)) : INT64_MAX;
-    one.is_late = shard_level(shard) >= LEVEL_LATE_WRITES && late_writes_pack(m->node, shard, k->key, index, after_ms, &o->late);
+    one.is_late = late_writes_pack(m->node, shard, k->key, index, after_ms, &o->late);
     room_pin(&m->node->room, k->hash);
     if (!o->batch) o->batch = mem_alloc(BATCH_KEYS * sizeof *o->batch);
     o->batch[o->count++] = one;
@@ -420,7 +420,7 @@ static void save_and_delete(struct migrator *m) {
     bool is_done = node_enter(m->node, o->walk.shard);
     if (is_done) {
         struct shard *shard = m->node->shards[o->walk.shard];
-        if (shard_level(shard) >= LEVEL_LATE_WRITES) tombstones_note_deletes(shard, newest_ballot(&m->map), node_now(m->node).wall_ms);
+        tombstones_note_deletes(shard, newest_ballot(&m->map), node_now(m->node).wall_ms);
         for (size_t i = 0; i < o->count; i++) is_done &= delete_if_unchanged(m, shard, &o->batch[i]);
         node_unlock(m->node, o->walk.shard);
     }

@@ -35,7 +35,7 @@ bool coordinator_is_self(const struct migrator *m) {
 static const char *obstacle_of(const struct migrator *m, const struct roster_node *f) {
     if (!f->is_reachable) return "is unreachable; if it is lost for good, send ANNEAL FORGET";
     if (!roster_node_has(f, ANNOUNCEMENT_SERVES)) return "is starting or stopping";
-    if (!roster_node_has(f, ANNOUNCEMENT_LEVELED)) return "is at format level 1; send it ANNEAL UPGRADE";
+    if (!roster_node_has(f, ANNOUNCEMENT_LEVELED)) return "runs release 0.5.0 at format level 1; upgrade it";
     return f->announcement.group_view != roster_nodes_view(&m->nodes, &f->group)
                ? "lists a member in ANNEAL NODES that is down or has no group; restart it, or send ANNEAL FORGET"
                : NULL;

@@ -16,8 +16,6 @@
 #define TOKENS_MS 30000 /* a token is lost with its process */
 #define SETTLED_MS 5000
 
-static bool carries_late_writes(const struct migrator *m) { return gossip_level(m->node->gossip) >= LEVEL_LATE_WRITES; }
-
 /* ----------------------------------------------------------------- the budget */
 
 static uint64_t count_bytes(const struct migrator *m) {
@@ -82,7 +80,7 @@ void returns_prepare(struct migrator *m) {
         pack_number(&c->keys.tombstones.participants, p->node);
         view = view_with(view, p->node);
     }
-    if (!carries_late_writes(m) || (!gossip_grace_runs(m->node->gossip) && migrator_read_group(m) == view)) return;
+    if (!gossip_grace_runs(m->node->gossip) && migrator_read_group(m) == view) return;
     uint64_t bytes = count_bytes(m);
     c->keys.tombstones.ballot = c->move.ballot;
     c->keys.tombstone_room = sub_or_zero(budget_of(m, bytes), bytes);

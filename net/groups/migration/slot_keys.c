@@ -116,7 +116,7 @@ enum slice_result slot_keys_pack(struct slot_keys *s, struct buf *batch, uint64_
     enum key_walk_step step;
     if (!node_enter(w->node, w->shard)) return SLICE_WAITS;
     if (!w->is_listed) renew_tombstones(s, now.wall_ms);
-    if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, shard_level(shard_of(s)) >= LEVEL_SAFE_MIGRATION, batch);
+    if (!w->is_listed) key_walk_pack_revocations(w, now.wall_ms, true, batch);
     for (size_t end = w->at + SLICE_KEYS; (step = key_walk_next(w, now, &k)) == KEY_WALK_KEY;) {
         enum key_walk_slice slice = key_walk_pack_slice(w, &k, now.wall_ms, batch);
         if (slice == KEY_SLICE_UNKNOWN) return end_slice(s, step), SLICE_FAILED;
@@ -180,7 +180,7 @@ enum slice_result slot_keys_delete(struct slot_keys *s) {
         if (!k.is_wanted) release_fetched(s, &k);
         if (key_walk_delete_slice(w, &k, now.wall_ms) == KEY_SLICE_PART) break;
     }
-    if (step == KEY_WALK_END && shard_level(shard_of(s)) >= LEVEL_SAFE_MIGRATION) key_walk_end_revocations(w, now.wall_ms);
+    if (step == KEY_WALK_END) key_walk_end_revocations(w, now.wall_ms);
     return end_slice(s, step);
 }
 

@@ -25,9 +25,9 @@ enum move_request {
     MOVE_KEYS,   /* text: a batch (slot_keys.h); number: its shard, from the first frozen one. The answer's token covers the copies */
     MOVE_HOLD,   /* AWAIT, and then waits for the disk and the object store */
     MOVE_COMMIT,
-    MOVE_ADOPT,  /* text: a batch of revocations; number: their shard. From level 3 on */
-    MOVE_MERGE,  /* text: records of late_writes.h; number: their shard. From level 3 on */
-    MOVE_EXPECT, /* copies follow; number: their receiver (failed_copies.c). From level 3 on */
+    MOVE_ADOPT,  /* text: a batch of revocations; number: their shard */
+    MOVE_MERGE,  /* text: records of late_writes.h; number: their shard */
+    MOVE_EXPECT, /* copies follow; number: their receiver (failed_copies.c) */
     MOVE_KINDS
 };
 
@@ -68,7 +68,7 @@ struct coordinator {
     struct slot_set slots;
     struct slot_keys keys;
     size_t batch_bytes[BATCHES_AT_ONCE], batch_count; /* a ring */
-    bool is_first_step, has_packed, sends_expect;
+    bool is_first_step, has_packed;
     uint64_t step_bytes, keys_sent;
     int64_t progress_us, step_us; /* the last progress; the start of the present shard */
     int64_t frozen_us;            /* how long the last attempt took to commit */

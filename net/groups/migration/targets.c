@@ -68,7 +68,7 @@ static int64_t choose_node(struct migrator *m, struct route *route, const struct
 static int64_t choose_expiry_source(struct migrator *m) {
     struct route *route = m->grouped->expiries;
     bool may_lack_names = room_evicts(m->node) && gossip_company(m->node->gossip) == COMPANY_HEARD;
-    bool is_needed = may_lack_names && events_chosen(m->host) & EVENT_EXPIRED && gossip_level(m->mesh) >= LEVEL_EVICTED_NAMES;
+    bool is_needed = may_lack_names && events_chosen(m->host) & EVENT_EXPIRED;
     int64_t next_us = is_needed ? choose_node(m, route, m->group) : INT64_MAX;
     if (!is_needed && route_look(route).node) route_set_target(route, 0);
     route_tick(route);

@@ -1,6 +1,5 @@
 /* The service LEAF_COPIES: its state, and its work when a connection begins or ends. */
 #include "core/locks.h"
-#include "lattice/storage/level.h"
 #include "net/leaf/copies/state.h"
 #include "net/users/user.h"
 
@@ -27,7 +26,6 @@ static void *open_copies(struct host *h) {
     lanes_init(&all->hits, 1);
     lanes_init(&all->stale_hits, 1);
     lock_init(&all->fetches.lock, LOCK_LEAF_FETCHES);
-    for (uint32_t i = 0; i < h->node->shard_count; i++) shard_set_level(h->node->shards[i], LEVEL_HIGHEST);
     h->node->prefetch = (struct node_prefetch){copies_expect, copies_guess, all};
     host_set_room(h);
     age_follow_clock(all);
@@ -43,7 +41,6 @@ static void take_greeting(void *state) {
         all->tables[i].user = upstream_user(all->host->upstream);
         copies_unlock(all, i);
     }
-    all->refreshes.are_known = upstream_revision(all->host->upstream);
     fetches_set_connection(all, upstream_connection(all->host->upstream));
     copies_end_written(all);
 }

@@ -116,7 +116,7 @@ void fetch_await(struct copies *all, struct copy_fetch *f, struct held_read *rea
 }
 
 static void abandon(struct copies *all, struct copy_fetch *f) {
-    if (f->waiters.first || !f->may_cancel || !upstream_revision(all->host->upstream)) return;
+    if (f->waiters.first || !f->may_cancel) return;
     f->is_abandoned = true;
     if (f->unsent.item) return;
     pack_cancel(f, &all->fetches.frame);

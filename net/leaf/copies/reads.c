@@ -119,8 +119,8 @@ static void count_stale_hit(const struct snapshot *s) {
 }
 
 /* A read that is forwarded for a lease gets it, or finds it taken. So other reads need not ask until a fetch reports the lease's end. */
-static void assume_lease(const struct copies *all, struct copy *c, const struct call *call) {
-    if (!copied_key.lease_ms || !upstream_revision(all->host->upstream)) return;
+static void assume_lease(struct copy *c, const struct call *call) {
+    if (!copied_key.lease_ms) return;
     c->leased_until_ms = call->now_ms + min_i64(copied_key.lease_ms, ASSUMED_LEASE_MS);
     c->refetches = true;
 }
@@ -137,7 +137,7 @@ static bool run_locked(struct copies *all, struct call *call, const struct held_
     if (call->command->flags & COMMAND_WRITE) c->needed_member = !has_run;
     if (has_run && c->unpaid) costs_note_read(all, c, call->out->len - resp_guard.start);
     if (has_run) count_stale_hit(&s);
-    if (!has_run && held) assume_lease(all, c, call);
+    if (!has_run && held) assume_lease(c, call);
     return has_run;
 }
 

@@ -33,7 +33,7 @@ static void enqueue(struct copies *all, struct refresh *r) {
 }
 
 static bool may_fetch(const struct copies *all, const struct copy *c) {
-    return is_pending(c->refresh) && !c->fetch && all->refreshes.are_known && fetches_have_spare_room(all);
+    return is_pending(c->refresh) && !c->fetch && fetches_have_spare_room(all);
 }
 
 void refresh_send(struct copies *all, struct copy *c) {
@@ -82,7 +82,7 @@ static bool is_promising(const struct copies *all, const struct copy *c, const s
 
 bool copies_may_refresh(struct copies *all, const struct call *call) {
     const struct config *config = all->host->config;
-    if (!config_integer(config, OPTION_LEAF_DEFER_REFRESH) || !all->refreshes.are_known || !call_is_refresh(call)) return false;
+    if (!config_integer(config, OPTION_LEAF_DEFER_REFRESH) || !call_is_refresh(call)) return false;
     int64_t wanted_ms = call_expiry_ms(call);
     if (wanted_ms == EXPIRY_NEVER || wanted_ms < call->now_ms + FAR_MS) return false;
     struct key_ref ref;

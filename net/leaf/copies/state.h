@@ -152,8 +152,7 @@ struct copies {
         _Atomic uint64_t bytes, count;
     } fetches;
     struct {
-        struct fifo queue;     /* by due time; fetches.lock guards it */
-        atomic_bool are_known; /* the last member supports REFRESH */
+        struct fifo queue; /* by due time; fetches.lock guards it */
     } refreshes;
 
     /* The driver's thread owns the fields below. */

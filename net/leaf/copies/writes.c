@@ -69,7 +69,8 @@ static void end_if_tagged(struct copies *all, struct copy *c, const void *tags) 
     if (tags ? tags_have_any(c, tags) : c->tags != NULL) end_copy(all, c);
 }
 
-/* Copies have only the hashes of their tags. A member of 0.3.0 does not tell their seed, and then any tag may be the purged one. */
+/* Copies have only the hashes of their tags. A member tells their seed only to a user who may run PURGE. Without it, any tag may be the
+ * purged one. */
 static void end_purged(struct copies *all, const struct call *call) {
     struct mem_account account = {0};
     struct sorted tags = {.width = sizeof(uint64_t)};

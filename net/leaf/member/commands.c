@@ -139,7 +139,7 @@ static void send_text(struct client *c, enum reply_item kind, struct bytes text)
 }
 
 static void send_reply(struct client *c, struct bytes reply) {
-    bool compresses = compression_suits(reply.len) && leaf_revision(c->of->leaf);
+    bool compresses = compression_suits(reply.len);
     struct reply_values values = {.rest = reply};
     size_t at = 0;
     do {

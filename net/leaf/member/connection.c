@@ -55,12 +55,6 @@ static void end_with(struct leaf *leaf, enum link_item item, const char *why) {
 
 bool leaf_has_failed(const struct leaf *leaf) { return leaf->has_failed; }
 
-unsigned leaf_revision(struct leaf *leaf) {
-    pthread_mutex_lock(&leaf->lock);
-    unsigned revision = leaf->channel.revision;
-    pthread_mutex_unlock(&leaf->lock);
-    return revision;
-}
 void leaf_fail(struct leaf *leaf, const char *why) { end_with(leaf, LINK_ERROR, why); }
 
 void leaf_refuse(struct leaf *leaf) {
@@ -184,14 +178,12 @@ static void take_ring(void *client, struct bytes message, struct buf *out) {
 
 static void take_ping(struct leaf *leaf, struct unpacker *frame, struct now now) {
     uint64_t asked_us = unpack_number(frame);
-    unsigned revision = link_revision(frame);
-    const char *why = why_unfit(leaf_host(leaf));
+    const char *why = link_has_revision(frame) ? why_unfit(leaf_host(leaf)) : "the leaf runs a release before 0.5.0; upgrade it";
     if (why) leaf_fail(leaf, why);
     if (why || frame->bad) return;
     leaf->pinged_us = now.mono_us;
     SERVICES_EACH (i, heartbeat) member_services[i]->heartbeat(leaf->states[i]);
     pthread_mutex_lock(&leaf->lock);
-    leaf->channel.revision = revision;
     if (!leaf->has_failed) link_send(&leaf->channel, LINK_PONG, (uint64_t[]){asked_us, (uint64_t)now.wall_ms, leaves_count(leaf->all)}, 3);
     pthread_mutex_unlock(&leaf->lock);
 }
@@ -309,9 +301,6 @@ const char *leaves_accept(struct session *s, struct bytes name) {
     const char *why = why_unfit(h);
     if (why) return why;
     if (!h->leaves->is_served || h->leaves->says_goodbye) return "TRYAGAIN the member is starting or stopping";
-    if (h->node->mesh &&
-        gossip_level(node_wide(h->node)) < LEVEL_FORWARD_REPORTS) /* requests to other groups would carry no dependencies */
-        return "TRYAGAIN with groups, leaves need format level 3; send ANNEAL UPGRADE to a member, unless the cluster is new";
     pthread_mutex_lock(&h->lock);
     buf_set(&s->name, name);
     s->next_protocol = &FRAMES;

@@ -111,7 +111,7 @@ static unsigned answer_same(struct reading *r, uint64_t version, int64_t until_m
     return COPY_SAME;
 }
 
-/* A value with a lease counts as stale, so that a leaf of 0.3.0 forwards the commands that show leases. */
+/* A value with a lease counts as stale, so that the leaf looks at its lease before it serves it. */
 static unsigned answer_present(struct reading *r) {
     const struct place *p = &r->place;
     bool must_wait = r->question.flags & FETCH_IF_SMALL && is_longer(p, FETCH_SMALL_BYTES);

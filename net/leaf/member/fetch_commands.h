@@ -13,7 +13,7 @@
 #include "net/leaf/wire/copies.h"
 
 #define FETCH_SMALL_BYTES 8192U
-#define FETCH_IF_SMALL 64U /* a flag of the question: a longer value gets ANSWER_LARGE. A node of 0.3.0 ignores it */
+#define FETCH_IF_SMALL 64U /* a flag of the question: a longer value gets ANSWER_LARGE */
 #define ANSWER_LARGE 126U
 #define ANSWER_COLD 127U /* other answers are an enum copy_notice */
 

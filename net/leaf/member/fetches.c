@@ -224,7 +224,7 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
     pack_number(&item, f->number);
     if (notice == COPY_STARTED) pack_number(&item, f->question.id);
     buf_put_bytes(&item, rest);
-    if (notice == COPY_VALUE && compression_suits(item.len) && leaf_revision(all->leaf)) values_compress_copy(&item);
+    if (notice == COPY_VALUE && compression_suits(item.len)) values_compress_copy(&item);
     bool is_large = rest.len > FETCH_SMALL_BYTES && may_be_large(f);
     leaf_send(all->leaf, LEAF_COPIES, notice != COPY_VALUE ? LANE_URGENT : is_large ? LANE_LARGE : LANE_BULK, buf_bytes(&item));
     if (is_large) follow_room(all);
@@ -233,7 +233,7 @@ static void tell(struct fetches *all, enum copy_notice notice, const struct fetc
 
 static void tell_lease(struct fetches *all, const struct fetch *f, uint64_t mark) {
     struct buf rest = {0};
-    if (mark <= MARK_STALE || !leaf_revision(all->leaf)) return;
+    if (mark <= MARK_STALE) return;
     pack_number(&rest, mark);
     tell(all, COPY_LEASED, f, buf_bytes(&rest));
     buf_fini(&rest);

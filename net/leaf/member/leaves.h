@@ -57,7 +57,6 @@ struct leaf_runner *leaf_runner(const struct leaf *leaf);
 void *leaf_state(const struct leaf *leaf, enum leaf_service service);
 struct host *leaf_host(const struct leaf *leaf);
 struct account *leaf_account(const struct leaf *leaf); /* a change of its rights ends the connection */
-unsigned leaf_revision(struct leaf *leaf);
 const char *leaf_address(const struct leaf *leaf);
 /* Copies the frame. A leaf with too many unread ones is disconnected. */
 void leaf_send(struct leaf *leaf, enum leaf_service service, enum leaf_lane lane, struct bytes frame);

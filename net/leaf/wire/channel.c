@@ -65,7 +65,7 @@ void channel_send(struct channel *c, enum leaf_service service, enum leaf_lane l
         return;
     }
     struct waiting *w = mem_alloc(sizeof *w + frame.len);
-    bool is_large = lane == LANE_LARGE && c->revision;
+    bool is_large = lane == LANE_LARGE;
     *w = (struct waiting){.len = frame.len, .head = (unsigned)service | HEAD_BULK | (is_large ? HEAD_LARGE : 0U)};
     if (frame.len) memcpy(w->data, frame.data, frame.len);
     fifo_add(&c->bulk[is_large ? LEAF_SERVICES : service], &w->link, w);

@@ -20,7 +20,6 @@ struct channel {
     size_t large_bytes;               /* the part of bulk_bytes in LANE_LARGE */
     size_t turn_bytes;                /* sent in this turn */
     unsigned turn;                    /* the queue that has sent the last piece */
-    unsigned revision;                /* the other end's protocol revision */
     bool is_held;                     /* the other end wants no bulk pieces now */
     struct congestion congestion;
     struct buf probes; /* unconfirmed probes */

@@ -1,4 +1,4 @@
-/* From revision 1 on, a frame of any service may travel with its values compressed:
+/* A frame of any service may travel with its values compressed:
  *
  *   frame := FRAME_COMPRESSED length plain (value-length compressed plain)* padding       plain, compressed: texts
  *

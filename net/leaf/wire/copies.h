@@ -4,14 +4,14 @@
  *                                                          copy that the leaf has, or 0. A longer value than bytes-max is UNCOPIED
  *   FORGET   id                                            the leaf has neither a copy nor an open fetch with this id
  *   USED     database key                                  clients read this copy, so members should not evict the key
- *   CANCEL   fetch                                         its clients have left. From revision 1 on
- *   REFRESH  command until-ms                              ahead of a FETCH, whose key's expiry it extends first. From revision 1 on
+ *   CANCEL   fetch                                         its clients have left
+ *   REFRESH  command until-ms                              ahead of a FETCH, whose key's expiry it extends first
  *
  * The member sends, as urgent frames:
  *
  *   STARTED  fetch id         before it reads the key. The key's next change sends INVALID, once. Several keys may share an id
  *   INVALID  id               also spoils each open fetch that has STARTED with this id
- *   LEASED   fetch mark       ahead of the answer, if the value has a lease. From revision 1 on
+ *   LEASED   fetch mark       ahead of the answer, if the value has a lease
  *   FLUSHED                   INVALID for all ids
  *   SUSPECT  slots            changes of these keys may have been missed, as after a reconnect. It spoils their open fetches
  *   SILENT   age-ms slots     for the keys of another group, the next heartbeat counts as so much older

@@ -8,7 +8,7 @@
 #include "core/pack.h"
 
 #define LEAF_PROTOCOL 1
-/* Each end announces its revision (link.h), and gets only the items of that revision. 0.3.0 announces none, which counts as 0. */
+/* Each end announces its revision (link.h). One that announces none is refused. */
 #define LEAF_REVISION 1U
 
 enum leaf_service {
@@ -20,7 +20,7 @@ enum leaf_service {
     LEAF_SERVICES
 };
 
-/* LANE_LARGE is a queue of bulk frames beside those of the services, so their short frames pass it. At revision 0 it is LANE_BULK. */
+/* LANE_LARGE is a queue of bulk frames beside those of the services, so their short frames pass it. */
 enum leaf_lane { LANE_URGENT, LANE_BULK, LANE_LARGE, LEAF_LANES };
 
 #endif

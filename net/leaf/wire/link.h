@@ -8,7 +8,7 @@
  *   GREETING  cluster databases now-ms user revision cluster-name
  *                                         its first frame. user: name and rules as in ACL SETUSER, without passwords.
  *                                         cluster-name: seeds the hashes of tags, so it is empty unless the user may run PURGE
- *   PONG      asked-us now-ms leaves      now-ms: the cluster's time. leaves: how many it serves, from revision 1 on
+ *   PONG      asked-us now-ms leaves      now-ms: the cluster's time. leaves: how many it serves
  *   HOLD      1 or 0                      the leaf shall keep its bulk pieces back, or go on
  *   GOODBYE                               the member stops soon, but still answers
  *   ERROR     text                        its last frame
@@ -43,9 +43,7 @@ void link_send_greeting(struct channel *c, const uint64_t numbers[3], struct byt
 void link_send_report(struct channel *c, const struct leaf_report *report);
 struct leaf_report link_take_report(struct unpacker *frame);
 static inline int64_t link_number(struct unpacker *frame) { return (int64_t)unpack_at_most(frame, LINK_NUMBER_MAX); }
-static inline unsigned link_revision(struct unpacker *frame) {
-    return unpack_more(frame) ? (unsigned)unpack_at_most(frame, UINT16_MAX) : 0;
-}
+static inline bool link_has_revision(struct unpacker *frame) { return unpack_more(frame) && unpack_at_most(frame, UINT16_MAX); }
 bool link_is_name(struct bytes name); /* true for a valid leaf name */
 
 #endif

@@ -38,8 +38,6 @@ static void end_renaming(struct session *s, void *state) {
 
 static const struct wait_reason RENAMING = {.name = "rename", .state_bytes = sizeof(struct renaming), .cancel = end_renaming};
 
-bool cross_rename_is_available(const struct host *h) { return gossip_level(node_wide(h->node)) >= LEVEL_CROSS_GROUP; }
-
 bool cross_rename_has_begun(const struct session *s) {
     const struct renaming *r = wait_state(s, &RENAMING);
     return r && r->stage != IDLE;

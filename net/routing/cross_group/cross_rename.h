@@ -11,7 +11,6 @@
 
 #include "net/engine/command.h"
 
-bool cross_rename_is_available(const struct host *h); /* true if the format level allows it */
 bool cross_rename_has_begun(const struct session *s);
 /* Begins or continues the command. False: requests are pending; park the client, and call it again with their replies.
  * If a key is going to the voters, it may end without a reply and set `*must_restart`. With NULL there, the command gets TRYAGAIN. */

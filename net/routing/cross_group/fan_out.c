@@ -42,7 +42,7 @@ enum key_kinds fan_out_kinds(const struct rule *rule, unsigned selected, const s
     if (fan_out == FAN_OUT_NAMED) return bytes_is(call->argv[2], BACKUP_DECIDED) ? KEYS_DECIDED : KEYS_MERGED;
     if (fan_out == FAN_OUT_SWAP) return kinds_of_swap(rule, call, swapped) ? swapped[0] | swapped[1] : KEYS_NONE;
     enum key_kinds kinds = rule_kinds(rule, selected, pattern_of(call)) | rule_stored_kinds(rule, selected, pattern_of(call));
-    /* Below format level 3, a new rule leaves copies of revocations among the merged keys. UNREVOKE must remove these too. */
+    /* Stored data of release 0.2.0 may have copies of revocations among the merged keys. UNREVOKE must remove these too. */
     return kinds | (fan_out == FAN_OUT_SUM && has_pattern(call) ? KEYS_MERGED : KEYS_NONE);
 }
 

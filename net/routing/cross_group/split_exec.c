@@ -78,7 +78,7 @@ static bool plan_keys(struct entry *e, const struct call *call, const struct key
     if (!keys->is_cross_group) return true;
     if (!split_is_by_key(split)) {
         e->role = RENAMES;
-        return split && cross_rename_is_available(call->session->host);
+        return split != 0;
     }
     if (multi_key_locate(call, &e->groups))
         e->role = BY_KEY;

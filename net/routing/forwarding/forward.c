@@ -49,27 +49,6 @@ bool forward_has_room(const struct session *s) {
     return !f->is_sent && f->count < BATCH_REQUESTS && f->bytes < BATCH_BYTES;
 }
 
-static bool finds_keys(const struct command *c) {
-    if (!c || c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES | COMMAND_ADMIN)) return true;
-    return !(command_specs(c)->only || c->split || c->fan_out);
-}
-
-static bool request_finds_keys(const struct session *s, const struct command *c) {
-    if (!c || !(c->flags & COMMAND_EXECUTES) || !transaction_is_open(s->transaction)) return finds_keys(c);
-    for (const struct queued *q = s->transaction->first; q; q = q->next)
-        if (finds_keys(q->command)) return true;
-    return false;
-}
-
-/* Below format level 3, the leader may refuse two users. So both are sent only if each has limits that this node's gate cannot check. */
-static struct bytes rules_to_send(const struct session *s, const struct command *c) {
-    struct bytes both = buf_bytes(&s->routing->rules), first = both;
-    if (!routing_second_user(s) || forward_gets_reports(s)) return both;
-    struct bytes second = restrictions_take_rules(&first);
-    if (!request_finds_keys(s, c)) return first;
-    return rights_have_all(&s->login.user->root) ? second : both;
-}
-
 /* A script's commands need the user's rights, and the leader may not know the user. Revocations need its name. */
 static struct bytes user_to_send(struct session *s, struct bytes *rules) {
     struct session_routing *f = s->routing;
@@ -81,7 +60,7 @@ static struct bytes user_to_send(struct session *s, struct bytes *rules) {
         user_put(f->user, 1U << USER_RIGHTS, &f->rules);
         restrictions_put_rules(s, &f->rules);
     }
-    *rules = rules_to_send(s, f->last->command);
+    *rules = buf_bytes(&f->rules);
     return s->login.account->name;
 }
 
@@ -113,8 +92,7 @@ static bool is_untimed(const struct session *s, const struct forward_options *ki
 /* The fields up to `count` (protocol.h). */
 static void put_head(struct session *s, const struct forward_options *kind, struct forwarded *e) {
     const struct command *c = kind->command;
-    bool reports = kind->is_reported || forward_gets_reports(s);
-    struct bytes renames = reports && c && c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES) ? renames_packed(s) : (struct bytes){0};
+    struct bytes renames = c && c->flags & (COMMAND_SCRIPT | COMMAND_EXECUTES) ? renames_packed(s) : (struct bytes){0};
     struct bytes address = s->timing.is_seen || (c && c->audit) ? bytes_str(s->peer) : (struct bytes){0}, rules,
                  user = user_to_send(s, &rules);
     unsigned flags = flags_of(s, kind, e->tracks) | (renames.len ? FORWARDED_RENAMES : 0U) | (is_untimed(s, kind) ? FORWARDED_UNTIMED : 0U);
@@ -122,12 +100,10 @@ static void put_head(struct session *s, const struct forward_options *kind, stru
     at = pack_number_at(at, e->sender->number);
     at = pack_number_at(at, e->number);
     at = pack_number_at(at, atomic_load_explicit(&s->database, memory_order_relaxed));
-    at = pack_number_at(at, reports ? flags | (FORWARDED_REPORTS + (unsigned)s->import_mode * FORWARDED_IMPORT) : flags);
-    if (reports) {
-        at = pack_number_at(at, (uint64_t)command_slower_us(s) + 1);
-        at = pack_text_at(at, address);
-        at = pack_number_at(at, tracking_noloop(s));
-    }
+    at = pack_number_at(at, flags | (FORWARDED_REPORTS + (unsigned)s->import_mode * FORWARDED_IMPORT));
+    at = pack_number_at(at, (uint64_t)command_slower_us(s) + 1);
+    at = pack_text_at(at, address);
+    at = pack_number_at(at, tracking_noloop(s));
     if (renames.len) at = pack_text_at(at, renames);
     at = pack_number_at(at, s->request_tag);
     at = pack_number_at(at, s->transaction ? s->transaction->watches_elsewhere : 0);

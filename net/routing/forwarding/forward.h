@@ -82,7 +82,6 @@ static inline struct worker_routing *worker_routing(struct worker *w) {
 }
 struct hot_cache *worker_hot_cache(struct worker *w);
 
-static inline bool forward_gets_reports(const struct session *s) { return gossip_level(node_wide(s->host->node)) >= LEVEL_FORWARD_REPORTS; }
 bool forward_has_room(const struct session *s); /* the batch can take another request */
 /* Returns the client's sender for a destination, and creates it on first use. */
 struct sender *forward_sender(struct session *s, unsigned destination);

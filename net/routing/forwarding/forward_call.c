@@ -61,7 +61,7 @@ void forward_add_call(struct call *call, struct forward_options kind) {
 }
 
 void forward_call(struct call *call, struct forward_options kind) {
-    kind.is_reported = call->is_reported = forward_gets_reports(call->session);
+    kind.is_reported = call->is_reported = true;
     forward_add_call(call, kind);
     if (call->session->routing->is_alone) forward_park(call->session, call->argv, call->argc);
 }

@@ -1,4 +1,4 @@
-/* Long requests and replies travel in **pieces**, so that those of other clients pass between them. From format level 3 on.
+/* Long requests and replies travel in **pieces**, so that those of other clients pass between them.
  *
  * Only the bytes leave the order of the stream. The item that makes them count keeps its place: REPLY with REPLY_IN_PIECES, or LONG_REQUEST
  * (protocol.h). Pieces fill no more than the stream's window, which is all that a short message waits for. */

@@ -17,7 +17,7 @@
  *
  * A request carries all client state that it needs, so it can be resent to another leader. It is one command, or a whole transaction.
  * `unnamed` is 0, or 1 + the number of a memcached command. `watches` counts the client's active WATCH commands, so that EXEC fails if the
- * serving end has not run them all. From format level 3 on, `0 0 text` precedes each command of a leaf: its dependencies
+ * serving end has not run them all. `0 0 text` precedes each command of a leaf: its dependencies
  * (engine/dependencies.h).
  *
  * The serving end (serving/downstream.h) is the Raft leader, or a node of another group. It sends:
@@ -29,12 +29,12 @@
  *   FLUSHED                            any key may have changed
  *   STALE    slot                      invalidates hot copies (hot_copies.h), ahead of replies that follow the change; SLOTS: all slots
  *   GOODBYE  token                     the last item: unanswered requests have not run, and never will
- *   PAUSED   session                   the reply window is full, so the next request waits for RESUME. From format level 3 on
+ *   PAUSED   session                   the reply window is full, so the next request waits for RESUME
  *
  *   posts := (kind channel text)*      messages and purges for the forwarding node (reply_posts.h)
  *   reads := (database key)*           with FORWARDED_TRACKS. A copy of the reply is valid for lasts-ms, unless its key changes
  *
- * Also from level 3 on, for long items (pieces.h), with piece := session number total offset bytes:
+ * For long items (pieces.h), with piece := session number total offset bytes:
  *   REQUEST_PIECE piece                the serving end answers with an empty message, so that the next one is sent
  *   LONG_REQUEST  session is-logged    in place of the REQUEST whose pieces have come
  *   REPLY_PIECE   piece                the `bytes` of a REPLY with REPLY_IN_PIECES. They may precede or follow it
@@ -45,7 +45,7 @@
  *   REACHED       id                   the serving node has the token's writes, and has sent their STALE
  *   UNREACHABLE   id                   it reaches no node that has them
  *
- * From format level 3 on, WANT follows HELLO at once, and the leader also sends the events since `seen`. Each request has
+ * WANT follows HELLO at once, and the leader also sends the events since `seen`. Each request has
  * FORWARDED_REPORTS. Then `slower-us+1 address noloop` follows its flags, and a report (engine/report.h) follows lasts-ms in its
  * reply. `address` is the client's if MONITOR runs, else empty; `noloop` is tracking_noloop. The serving end also sends:
  *   CHANGED_BY    noloop database key  CHANGED, by a client with NOLOOP
@@ -122,9 +122,9 @@ enum forwarded_flag {
     FORWARDED_PART = 8, /* part of a fan-out: applies to the serving group only */
     FORWARDED_HOP = 16, /* unit of the hop count, which rises when a node forwards the request again */
     FORWARDED_REPORTS = 256,
-    FORWARDED_RENAMES = 512,  /* from format level 3 on: renames_packed (engine/renames.h) follows `noloop` */
-    FORWARDED_UNTIMED = 1024, /* from format level 3 on: the request is not in the sample of timed ones (clients/counts.h) */
-    FORWARDED_IMPORT = 2048,  /* from format level 3 on: unit of an `enum import_mode` */
+    FORWARDED_RENAMES = 512,  /* renames_packed (engine/renames.h) follows `noloop` */
+    FORWARDED_UNTIMED = 1024, /* the request is not in the sample of timed ones (clients/counts.h) */
+    FORWARDED_IMPORT = 2048,  /* unit of an `enum import_mode` */
 };
 enum reply_flag { REPLY_CLOSES = 1, REPLY_UNSETTLED = 2, REPLY_IN_PIECES = 4 }; /* close the connection; slots are moving; see above */
 enum want { WANT_READ = 1, WANT_CHANGED = 2, WANT_ALL = 4 }; /* track keys that were read; send CHANGED too; track all keys */

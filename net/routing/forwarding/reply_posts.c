@@ -33,10 +33,8 @@ static bool next_item(struct unpacker *u, struct item *out) {
     return !u->bad;
 }
 
-bool reply_posts_add(const struct session *s, enum post_kind kind, struct bytes channel, struct bytes text) {
-    if (kind >= POST_FACTS && gossip_level(node_wide(host_front(s->host)->node)) < LEVEL_FORWARD_REPORTS) return false;
+void reply_posts_add(const struct session *s, enum post_kind kind, struct bytes channel, struct bytes text) {
     pack_item(&session_remote(s)->posts, &(struct item){kind, channel, text});
-    return true;
 }
 
 struct reply_posts *reply_posts_new(void) {

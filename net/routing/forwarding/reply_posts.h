@@ -6,7 +6,6 @@
 
 #include "core/bytes.h"
 
-/* The last two exist from format level 3 on. */
 enum post_kind {
     POST_MESSAGE,
     POST_SHARD_MESSAGE,
@@ -16,8 +15,8 @@ enum post_kind {
 
 struct host;
 struct session;
-/* For a remote session. False: the format level is too low. */
-bool reply_posts_add(const struct session *s, enum post_kind kind, struct bytes channel, struct bytes text);
+/* For a remote session. */
+void reply_posts_add(const struct session *s, enum post_kind kind, struct bytes channel, struct bytes text);
 
 struct reply_posts *reply_posts_new(void);
 void reply_posts_free(struct reply_posts *p);

@@ -164,7 +164,7 @@ static bool has_room(struct route *r) {
 /* A long request fills its batch, so it is the last one. Returns false while pieces of it are left. */
 static bool upload(struct route *r, struct sender *c) {
     const struct forwarded *e = c->last_unsent;
-    if (e->bytes.len < LONG_REQUEST_BYTES || gossip_level(gossip_of(r)) < LEVEL_FORWARD_PIECES) return true;
+    if (e->bytes.len < LONG_REQUEST_BYTES) return true;
     while (c->uploaded < e->bytes.len && pieces_may_send(gossip_stream_progress(gossip_of(r), r->link.stream), r->pieces_end)) {
         pack_number(&r->out, ITEM_REQUEST_PIECE);
         piece_pack(&r->out, c->number, e->number, buf_bytes(&e->bytes), &c->uploaded);
@@ -300,16 +300,15 @@ static void put_first_wants(struct route *r) {
 }
 
 static void open_stream(struct route *r) {
-    bool resumes = gossip_level(gossip_of(r)) >= LEVEL_FORWARD_PIECES;
     r->link.stream = gossip_stream_open(gossip_of(r), r->kind->port, r->link.node, &r->user);
     r->link.aimed_us = now_us(r);
     pack_number(&r->out, ITEM_HELLO);
     pack_number(&r->out, r->link.host->run_id[0]);
     lineage_pack(&r->out, r->lineage);
-    pack_number(&r->out, r->open_count || (resumes && events_chosen(r->link.host)) ? r->seen : 0);
+    pack_number(&r->out, r->open_count || events_chosen(r->link.host) ? r->seen : 0);
     token_pack(&r->out, &r->link.last_token);
-    if (resumes) put_first_wants(r);
-    if (resumes && r->kind->put_awaits) r->kind->put_awaits(&r->link, &r->out);
+    put_first_wants(r);
+    if (r->kind->put_awaits) r->kind->put_awaits(&r->link, &r->out);
     r->link.has_left = false;
     send_out(r);
 }

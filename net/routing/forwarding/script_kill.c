@@ -81,7 +81,7 @@ static struct questions *ask(struct call *call, bool is_function, enum kill_resu
     struct session *s = call->session;
     struct gossip *gossip = node_wide(call->node);
     uint64_t nodes[GROUPS_MAX + 1];
-    size_t count = call->in_transaction || gossip_level(gossip) < LEVEL_FORWARD_REPORTS ? 0 : list_serving_nodes(s->host, nodes);
+    size_t count = call->in_transaction ? 0 : list_serving_nodes(s->host, nodes);
     if (!count) return NULL;
     int64_t until_us = call->mono_us + PATIENCE_US + TRIPS * gossip_trip_us(gossip);
     struct questions *q = call_park(call, &ANSWERS, until_us);

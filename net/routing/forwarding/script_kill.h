@@ -1,5 +1,5 @@
 /* Passes SCRIPT KILL and FUNCTION KILL on to the nodes that run this node's forwarded requests. The thread that reads those requests may be
- * running the script itself. So each question has a stream of its own, which is answered in the callback of gossip. From format level 3 on.
+ * running the script itself. So each question has a stream of its own, which is answered in the callback of gossip.
  *
  *   question := is-function
  *   answer   := enum kill_result */

@@ -1,4 +1,4 @@
-/* Invalidates the copies that a node's leaves keep of other groups' keys. From format level 3 on.
+/* Invalidates the copies that a node's leaves keep of other groups' keys.
  *
  *   leaf  <--  its member  <--  stream (protocol.h)  <--  the serving node of the key's group
  *

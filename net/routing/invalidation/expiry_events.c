@@ -169,7 +169,7 @@ static bool counts_by_slot(const struct slot_map *map, const struct expiry *e, s
 bool routing_send_expiry(struct host *h, unsigned database, struct bytes stored_name, int64_t at_ms) {
     struct expiry e = {at_ms, database, database_shown(stored_name)};
     bool may_move = host_slot_map(h) || host_rule(h) || atomic_load(&h->router->rule_copied_ms);
-    if (!may_move || gossip_level(node_wide(host_front(h)->node)) < LEVEL_EVICTED_NAMES) return false;
+    if (!may_move) return false;
     if (at_ms <= EXPIRY_OF_ABORTED_COPY || at_ms == EXPIRY_NEVER) return false;
     if (!counts_by_rule(h, &e) || !counts_by_slot(host_slot_map(h), &e, stored_name)) return true;
     if (!h->front) deliver(h, &e);

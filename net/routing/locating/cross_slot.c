@@ -57,10 +57,6 @@ static bool uses_all_slots(const struct call *call, unsigned selected) {
     return !rule || fan_out_kinds(rule, selected, call) & KEYS_MERGED;
 }
 
-static bool can_split(const struct host *h, const struct command *c) {
-    return c->split && (split_is_by_key(c->split) || gossip_level_may_rise(node_wide(h->node)) || cross_rename_is_available(h));
-}
-
 static enum cross_slot_fate add_transaction(struct span *span, const struct call *exec, unsigned selected, bool may_split) {
     const struct transaction *t = exec->session->transaction;
     bool splits = !t->watches && !t->watches_elsewhere && may_split;
@@ -73,7 +69,7 @@ static enum cross_slot_fate add_transaction(struct span *span, const struct call
         add_call(&own, &call, selected);
         if (own.slot == MANY_SLOTS) *span = own;
         add_slot(span, own.slot, own.first);
-        splits &= (own.slot != MANY_SLOTS || can_split(exec->session->host, q->command)) && split_exec_takes(q->command);
+        splits &= (own.slot != MANY_SLOTS || q->command->split) && split_exec_takes(q->command);
         if (q->command->flags & COMMAND_SELECTS) call_is_database(&call, q->argv[1], &selected);
     }
     return splits ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
@@ -87,10 +83,6 @@ static void put_prefix(struct buf *text, struct bytes key) {
     buf_put_byte(text, '*');
 }
 
-static const char *other_remedy(const struct command *c) {
-    return c->split ? ", or send ANNEAL UPGRADE" : c->flags & COMMAND_EXECUTES ? ", or see split-transactions" : "";
-}
-
 static void log_first(const struct command *c, const struct span *span, enum cross_slot_fate fate) {
     struct buf keys = {0};
     buf_put_str(&keys, " (");
@@ -102,12 +94,11 @@ static void log_first(const struct command *c, const struct span *span, enum cro
     log_line(LOG_NOTICE, "'%s' has used keys of several slots%.*s. Across groups it %s%s. INFO groups counts such calls", c->name,
              (int)keys.len, (const char *)keys.data,
              fate == CROSS_SLOT_SPLIT ? "works, but is not atomic" : "gets CROSSSLOT: give its keys one {tag}",
-             fate == CROSS_SLOT_SPLIT ? "" : other_remedy(c));
+             fate != CROSS_SLOT_SPLIT && c->flags & COMMAND_EXECUTES ? ", or see split-transactions" : "");
     buf_fini(&keys);
 }
 
 static enum cross_slot_remedy remedy_for(const struct call *call) {
-    if (call->command->split && !call->in_script) return REMEDY_UPGRADE;
     bool would_split = call_is_exec(call) && add_transaction(&(struct span){0}, call, call->session->database, true) == CROSS_SLOT_SPLIT;
     return would_split ? REMEDY_SPLIT : REMEDY_DECIDE;
 }
@@ -133,7 +124,7 @@ static bool has_one_key(const struct transaction *t) {
 void cross_slot_note(const struct call *request) {
     struct session *s = request->session;
     unsigned selected = atomic_load_explicit(&s->database, memory_order_relaxed);
-    enum cross_slot_fate fate = can_split(s->host, request->command) ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
+    enum cross_slot_fate fate = request->command->split ? CROSS_SLOT_SPLIT : CROSS_SLOT_REFUSED;
     struct span span = {0};
     if (request->argc == 2 || s->host->front || (call_is_exec(request) && has_one_key(s->transaction))) return;
     if (call_is_exec(request))

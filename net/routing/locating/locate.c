@@ -229,7 +229,6 @@ void locate_refuse_changing(struct call *call) {
 
 static const char *other_remedy(const struct call *call, const struct command *c) {
     const struct transaction *t = call->session->transaction;
-    if (c->split) return ", or send ANNEAL UPGRADE: from format level 3 on, this command works across groups";
     if (!(c->flags & COMMAND_EXECUTES)) return "";
     return t->watches || t->watches_elsewhere ? "; split-transactions does not apply after WATCH"
                                               : ", or set split-transactions if the transaction need not be atomic";

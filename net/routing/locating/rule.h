@@ -14,7 +14,7 @@ void rule_text_of(const struct config *config, struct buf *out);
 
 /* The rule as the Raft log and the voters' announcements have it. While it changes (net/decided/rule_change), its text is longer:
  *
- *   text := current | 0 phase is-first current next        packed as core/pack.h says; the second form needs format level 3 */
+ *   text := current | 0 phase is-first current next        packed as core/pack.h says */
 enum rule_phase {
     RULE_SETTLED,
     RULE_COPYING,  /* keys are being copied to where `next` wants them, and take no commands */

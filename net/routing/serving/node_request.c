@@ -7,11 +7,10 @@ static void read_head(struct unpacker *u, struct node_head *h) {
     *h = (struct node_head){.packed = u->rest};
     h->database = (unsigned)unpack_at_most(u, DATABASES_MAX - 1);
     h->flags = (unsigned)unpack_at_most(u, (IMPORT_FINAL + 1) * FORWARDED_IMPORT - 1);
-    if (h->flags & FORWARDED_REPORTS) {
-        h->slower_us = (int64_t)(unpack_number(u) - 1);
-        h->address = unpack_text(u);
-        h->noloop = unpack_number(u);
-    }
+    if (!(h->flags & FORWARDED_REPORTS)) unpack_fail(u);
+    h->slower_us = (int64_t)(unpack_number(u) - 1);
+    h->address = unpack_text(u);
+    h->noloop = unpack_number(u);
     if (h->flags & FORWARDED_RENAMES) h->renames = unpack_text(u);
     h->request_tag = unpack_number(u);
     h->watches = unpack_number(u);

@@ -45,7 +45,7 @@ static void take_head(struct node_session *v, const struct node_head *h) {
     s->import_mode = (uint8_t)(h->flags / FORWARDED_IMPORT);
     s->request_tag = h->request_tag;
     s->noloop = h->noloop;
-    s->report = h->flags & FORWARDED_REPORTS ? &v->request->report : NULL;
+    s->report = &v->request->report;
     v->request->listener = v->served->listener;
     v->request->tracks = h->flags & FORWARDED_TRACKS && (s->host->front || v->served->listener);
     v->request->is_part = h->flags & FORWARDED_PART;
@@ -112,8 +112,7 @@ static void put_dependencies(struct node_session *v, bool is_relayed) {
 /* A reply that is in the Raft log must not be overtaken by INDEX, and one that a client caches not by its invalidation. */
 static bool goes_in_pieces(const struct node_session *v, const struct node_request *r) {
     if (v->base.out.len < LONG_REPLY_BYTES || v->base.out.len > UINT32_MAX) return false;
-    if ((r->is_logged && v->base.client->host->front) || (v->request->tracks && v->served->wants & WANT_CHANGED)) return false;
-    return gossip_level(downstream_gossip(v->served->whole)) >= LEVEL_FORWARD_PIECES;
+    return !(r->is_logged && v->base.client->host->front) && !(v->request->tracks && v->served->wants & WANT_CHANGED);
 }
 
 /* Packs the origin and the reply, and returns the latter. */
@@ -316,17 +315,16 @@ void remote_note_message(const struct session *s) {
     if (v && !remote_session_is_aside(&v->base) && v->served->runner->note_message) v->served->runner->note_message(v->served);
 }
 
-/* A request without a report is from below format level 3, which has neither BUSY nor KILLED. */
 static void note_busy(const struct session *s, enum busy busy) {
     const struct node_session *v = node_session_of(s);
-    if (v && s->report && v->served->runner->note_busy) v->served->runner->note_busy(v->served->runner, busy);
+    if (v && v->served->runner->note_busy) v->served->runner->note_busy(v->served->runner, busy);
 }
 
 void remote_script_is_busy(const struct session *s, bool is_function) { note_busy(s, is_function ? BUSY_FUNCTION : BUSY_SCRIPT); }
 
 void remote_script_ends(const struct session *s, bool was_killed) {
     const struct node_session *v = node_session_of(s);
-    if (v && s->report && was_killed) downstream_send_at_once(v->served->whole, ITEM_KILLED, v->number, v->request->number);
+    if (v && was_killed) downstream_send_at_once(v->served->whole, ITEM_KILLED, v->number, v->request->number);
     note_busy(s, BUSY_NOT);
 }
 
@@ -335,7 +333,6 @@ bool routing_is_remote_session(const struct session *s, size_t *waiting_bytes) {
     return session_remote(s);
 }
 
-/* Below format level 3 no renames come along, so those of this node apply. */
 struct bytes routing_renames(const struct session *s) {
     const struct restrictions *r = s->routing->restrictions;
     if (r && r->renames.len) return buf_bytes(&r->renames);

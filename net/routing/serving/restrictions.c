@@ -3,7 +3,7 @@
 #include "core/text.h"
 #include "net/routing/forwarding/forward.h"
 
-#define SEPARATOR " \n" /* no valid rule, so a node of an earlier release allows nothing */
+#define SEPARATOR " \n" /* no valid rule has it */
 
 static const struct restrictions *restrictions_of(const struct session *s) { return s->routing ? s->routing->restrictions : NULL; }
 

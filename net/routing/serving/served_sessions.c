@@ -63,7 +63,7 @@ bool served_has_room(struct remote_session *s) {
     const struct node_session *v = (struct node_session *)s;
     struct served_sessions *served = v->served;
     if (v->has_left || served->stage != DOWNSTREAM_WELCOME) return false;
-    if (fills_window(served, s->unread_bytes, SESSION_DIVISOR) && gossip_level(downstream_gossip(served->whole)) >= LEVEL_FORWARD_PIECES) {
+    if (fills_window(served, s->unread_bytes, SESSION_DIVISOR)) {
         pack_number(&served->out, ITEM_PAUSED);
         pack_number(&served->out, v->number);
         remote_session_pause(s, PAUSE_UNREAD, true);

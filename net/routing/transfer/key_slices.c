@@ -47,7 +47,7 @@ static bool is_large(const struct rdb_key *k) {
     return size > shard_slice(k->shard) || key_mem_bytes(k->key, 0) > SLICE_BYTES;
 }
 
-static bool key_slices_are_needed(const struct rdb_key *key) { return shard_level(key->shard) >= LEVEL_SLICES && is_large(key); }
+static bool key_slices_are_needed(const struct rdb_key *key) { return !shard_has_raft_format(key->shard) && is_large(key); }
 
 struct reading {
     struct key_cursor *cursor;
@@ -215,7 +215,7 @@ enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key
     static bool (*const readers[KEY_TYPES])(struct reading *
                                             r) = {[KEY_STRING] = read_string, [KEY_STREAM] = read_stream, [KEY_GROUP] = read_group};
     struct key_transfer t;
-    unsigned uses = shard_level(key->shard) >= LEVEL_SLICES ? cursor->uses : 0;
+    unsigned uses = shard_has_raft_format(key->shard) ? 0 : cursor->uses;
     if (has_changed(cursor, key))
         *cursor = (cursor->target_reads_slices ? is_large : key_slices_are_needed)(key) ? cursor_of(key) : (struct key_cursor){0};
     if (!cursor->type) return pack_whole(key, uses, out);
@@ -335,7 +335,6 @@ static void end_slice(const struct call *call, const struct place *to, const str
 bool key_slices_write(struct call *call, struct place *to, const struct key_transfer *t) {
     const struct key *key = shard_peek(to->shard, to->ref, call->now_ms);
     bool has_ended = !t->slice.type || t->until_ms <= call->now_ms;
-    if (!call_may_expire_fields(call, to->shard)) return false;
     to->key = NULL;
     if (has_ended || (!t->slice.is_first && !has_earlier_slices(to->shard, key, t, call->now_ms))) {
         if (is_part(key, t, call->now_ms)) shard_remove(to->shard, to->ref, REMOVAL_UNFINISHED, call->now_ms);

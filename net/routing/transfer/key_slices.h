@@ -1,4 +1,4 @@
-/* Transfers a large key in slices, so that neither end locks its shard for long or holds a second copy. Needs format level 3.
+/* Transfers a large key in slices, so that neither end locks its shard for long or holds a second copy.
  *
  *   source:  struct key_cursor cursor = {0};
  *            while (key_slices_pack(&cursor, &key, &out) == PACKED_PART) send `out`, unlock, lock, and look the key up again
@@ -41,11 +41,11 @@ struct key_cursor {
     unsigned uses; /* the caller may set it before each call: see struct key_transfer */
     bool has_field_expiries;
     struct slice_head next;
-    bool target_reads_slices; /* the caller may set it before a call: the target reads slices, whatever level the shard has */
+    bool target_reads_slices; /* the caller may set it before a call: the target reads slices, also those of a decided key */
 };
 
 enum packed { PACKED_ALL, PACKED_PART, PACKED_NOTHING /* this release does not know the key's type */ };
-/* Appends one record. It has the whole key if that is small, or if the shard's format level is below 3. A key whose type or size has changed
+/* Appends one record. It has the whole key if that is small, or if it is a decided key. A key whose type or size has changed
  * since the last call begins again. */
 enum packed key_slices_pack(struct key_cursor *cursor, const struct rdb_key *key, struct buf *out) MUST_CHECK;
 /* For a key that has ended between two slices: appends a record that deletes the part at the target. */

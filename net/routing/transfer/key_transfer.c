@@ -110,14 +110,11 @@ static bool write_dump(struct call *call, struct place *to, const struct key_tra
     struct rdb_value value;
     size_t work;
     if (!restore_read(call, t->value, &value, &work)) return false;
-    bool may = !value.fields_expire || call_may_expire_fields(call, to->shard);
-    if (may) {
-        if (!to->key) shard_remove(to->shard, to->ref, REMOVAL_REPLACED, call->now_ms); /* it may be evicted, or not looked up */
-        restore_value(call, to, &value, until_ms);
-    }
+    if (!to->key) shard_remove(to->shard, to->ref, REMOVAL_REPLACED, call->now_ms); /* it may be evicted, or not looked up */
+    restore_value(call, to, &value, until_ms);
     rdb_value_fini(&value);
     reply_limit_release(call, work);
-    return may;
+    return true;
 }
 
 bool key_transfer_write(struct call *call, struct place *to, const struct key_transfer *t) {

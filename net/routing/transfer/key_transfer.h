@@ -8,10 +8,10 @@
  *
  *   record := kind stored-name time rest         packed as core/pack.h says
  *   rest   := nothing                            REVOKED until `time`
- *           | owner                              REVOKED_BY that owner (lattice/invalidation/quotas.h); sent from format level 3 on
+ *           | owner                              REVOKED_BY that owner (lattice/invalidation/quotas.h)
  *           | note text                          a STRING, or the DUMP of another type; `time` is its expiry, or 0
- *           | note slice                         a SLICE of a large key (key_slices.h); sent from format level 3 on
- *   note   := 2*uses | 2*uses+1 flags stale count (tag clock)*      uses: 0 below format level 3
+ *           | note slice                         a SLICE of a large key (key_slices.h)
+ *   note   := 2*uses | 2*uses+1 flags stale count (tag clock)*
  *
  * A dump includes the expiries of fields and the consumer groups. Backups frame the same parts by persist/backup/entry.h. */
 #ifndef ANNEAL_NET_ROUTING_TRANSFER_KEY_TRANSFER_H

@@ -71,7 +71,7 @@ enum key_filter_step key_filter_step(struct key_filter *f, struct node *node, ui
         name_scan_end_batch(scan, node, take_answer, &(struct answers){f, wants, arg, skips_lost});
         return KEY_FILTER_MORE;
     }
-    bool pays = atomic_load(&node->memory.ghosts) >= EVICTED_LEAST && gossip_level(node->gossip) >= LEVEL_EVICTED_NAMES;
+    bool pays = atomic_load(&node->memory.ghosts) >= EVICTED_LEAST;
     if (scan->next_shard > shard || !pays) return KEY_FILTER_DONE;
     if (scan->next_shard < shard) *scan = (struct name_scan){.next_shard = shard};
     name_scan_ask(scan, node, KEYS_PER_POLL, NULL);

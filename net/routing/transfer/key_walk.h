@@ -73,7 +73,7 @@ enum key_walk_slice key_walk_pack_slice(struct key_walk *w, const struct walked_
 enum key_walk_slice key_walk_delete_slice(struct key_walk *w, const struct walked_key *k, int64_t now_ms) MUST_CHECK;
 
 void key_walk_pack_revocations(const struct key_walk *w, int64_t ending_after_ms, bool with_owners, struct buf *out);
-/* A key's new home may end its revocation. A copy that stayed here would count again when the key comes back. Needs format level 3. */
+/* A key's new home may end its revocation. A copy that stayed here would count again when the key comes back. */
 void key_walk_end_revocations(const struct key_walk *w, int64_t now_ms);
 
 #endif

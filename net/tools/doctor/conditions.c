@@ -317,15 +317,6 @@ void find_dropped_fills(struct checkup *c) {
                               "cache-keys PREFIX 5000.");
 }
 
-void find_low_format_level(struct checkup *c) {
-    struct host *h = c->host;
-    unsigned level = gossip_level(h->node->gossip);
-    if (level < LEVEL_HIGHEST && !h->upstream && !atomic_load(&h->loading) && !atomic_load(&h->node->refused))
-        buf_printf(&c->text,
-                   "It is %u of %d, so some commands and guarantees are missing. Send ANNEAL UPGRADE once all nodes run this release.",
-                   level, LEVEL_HIGHEST);
-}
-
 /* ------------------------------------------------------------------- voters */
 
 static bool read_voters(struct host *h, struct voter_status *out) {

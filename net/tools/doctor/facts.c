@@ -134,7 +134,7 @@ static void gather_data(struct facts *f, struct host *h, bool is_tick) {
 struct remedies {
     const struct rule *rule;
     struct matcher *final_deletes, *cache_keys;
-    bool splits, is_upgraded;
+    bool splits;
     int64_t now_us;
 };
 
@@ -145,7 +145,7 @@ static bool is_over(const struct clue *c, const void *arg) {
     if (c->kind == FINDING_UNDONE_LOGOUTS) return matcher_number(r->final_deletes, clue_key(c));
     if (c->kind == FINDING_LOST_UPDATES)
         return matcher_number(r->cache_keys, clue_key(c)) || (c->count < OVERWRITES_LEAST && r->now_us - c->seen_us > OVERWRITES_US);
-    return (c->remedy == REMEDY_SPLIT && r->splits) || (c->remedy == REMEDY_UPGRADE && r->is_upgraded);
+    return c->remedy == REMEDY_SPLIT && r->splits;
 }
 
 /* Sidekiq writes the set `queues` and its lists in one transaction, which a node with only workers does not see. */
@@ -165,7 +165,7 @@ static void widen_for_sidekiq(const struct host *h, const struct clue *c) {
 
 static void gather_clues(struct facts *f, const struct host *h) {
     struct remedies r = {
-        host_rule(h), NULL, NULL, config_bool(h->config, OPTION_SPLIT_TRANSACTIONS), f->level >= LEVEL_THIRD, node_now(h->node).mono_us};
+        .rule = host_rule(h), .splits = config_bool(h->config, OPTION_SPLIT_TRANSACTIONS), .now_us = node_now(h->node).mono_us};
     config_matcher(h->config, OPTION_FINAL_DELETES, &r.final_deletes);
     config_matcher(h->config, OPTION_CACHE_KEYS, &r.cache_keys);
     if (atomic_exchange(&host_evidence(h)->was_cleared, false) || !f->peers) f->caches.count = 0;
@@ -186,7 +186,6 @@ static void gather_leaf(struct facts *f, const struct host *h) {
 }
 
 void facts_gather(struct facts *f, struct host *h, bool is_tick) {
-    f->level = gossip_level(h->node->gossip);
     f->used_bytes = node_mem_about(h->node);
     f->is_crowded = oom_is_crowded(h->node);
     f->stored_shard_bytes = h->node->archive ? room_largest_shard_bytes(h->node) : 0;

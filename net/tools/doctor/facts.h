@@ -29,8 +29,7 @@ struct facts {
     const struct config *config;
     struct clues clues;
     struct caches caches;
-    uint64_t last_conflict; /* the number of the last one that was sampled */
-    unsigned level;
+    uint64_t last_conflict;      /* the number of the last one that was sampled */
     bool accepts[FINDING_KINDS]; /* doctor-accept */
 
     size_t nodes, peers; /* nodes in all groups; other nodes in this group */

@@ -24,8 +24,9 @@ static const struct row {
 
 #define ROW(name, help) {#name, METRIC_GAUGE, METRIC_COUNT, offsetof(struct health_counts, name), help},
 #define X(name, severity, after_s, headline) ROW(name, "1 during the condition: " headline)
-const struct metric_table health_metrics = METRIC_TABLE("health_", ROW(critical, "health conditions that fail commands or endanger data")
-                                                                       ROW(warnings, "other health conditions") CONDITIONS(X));
+const struct metric_table health_metrics =
+    METRIC_TABLE("health_", ROW(critical, "health conditions that fail commands or endanger data") ROW(warnings, "other health conditions")
+                                CONDITIONS(X) ROW(low_format_level, "always 0"));
 #undef X
 
 struct health {

@@ -30,11 +30,10 @@
     X(waiting_rule, WARNING, 12, "This node's choice of decided keys is not in effect")                                                    \
     X(region_behind, WARNING, 5, "Writes of another region are late")                                                                      \
     X(dropped_fills, WARNING, 10, "Cache keys keep arriving late, and are deleted")                                                        \
-    X(store_behind, WARNING, 5, "The object store is behind")                                                                              \
-    X(low_format_level, WARNING, 12, "The format level is low")
+    X(store_behind, WARNING, 5, "The object store is behind")
 
 struct health_counts {
-    int64_t critical, warnings;
+    int64_t critical, warnings, low_format_level;
 #define X(name, ...) int64_t name;
     CONDITIONS(X)
 #undef X

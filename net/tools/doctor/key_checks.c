@@ -52,7 +52,6 @@ static void put_deciding(const struct facts *facts, const struct clue *c, struct
         buf_printf(&f->text,
                    " %s, so the line decides their whole database. Keep caches in another one, or name the keys in decided-keys yourself.",
                    *c->pattern.text ? "They are used together with other keys" : "They have no prefix that can be shown");
-    if (facts->level < LEVEL_RULE_CHANGES) buf_put_str(&f->text, " Send ANNEAL UPGRADE first.");
     put_rules(facts, c, f);
     if (facts->voters || config_bool(facts->config, OPTION_VOTER)) {
         buf_put_str(&f->text, " Set this on all nodes:");
@@ -70,8 +69,6 @@ static void put_remedy(const struct facts *facts, const struct clue *c, struct f
     } else if (c->remedy == REMEDY_SPLIT) {
         buf_put_str(&f->text, " Or, if these transactions need not be atomic, set this on all nodes:");
         buf_put_str(&f->lines, "split-transactions yes\n");
-    } else if (c->remedy == REMEDY_UPGRADE) {
-        buf_put_str(&f->text, " Or send ANNEAL UPGRADE: from format level 3 on, RENAME and COPY work across groups.");
     } else {
         if (c->kind == FINDING_CROSS_SLOT) buf_put_str(&f->text, " Or make them decided keys, which belong to no group.");
         put_deciding(facts, c, f);

@@ -50,7 +50,7 @@ void doctor_note_lease(const struct call *call, struct bytes key);   /* the clie
 
 void doctor_note_revoked_write(const struct call *call, struct bytes key, int64_t revoked_ms); /* calls doctor_takes_sample itself */
 
-enum cross_slot_remedy { REMEDY_DECIDE, REMEDY_SPLIT, REMEDY_UPGRADE };
+enum cross_slot_remedy { REMEDY_DECIDE, REMEDY_SPLIT };
 /* A request would get CROSSSLOT across groups. `key` is one of its keys, or empty. */
 void doctor_note_cross_slot(const struct call *call, struct bytes key, enum cross_slot_remedy remedy);
 

@@ -13,8 +13,7 @@ struct import_losses {
     int64_t began_us, ended_us;
     struct buf members; /* the members when the import began, as struct member_line */
     /* The result of the last import_losses_look. */
-    struct buf text;     /* "; " and a clause for each node that may have lost keys */
-    bool some_tell_none; /* a member has answered without its evictions, as 0.3.0 does */
+    struct buf text; /* "; " and a clause for each node that may have lost keys */
 };
 
 struct live {

@@ -144,7 +144,6 @@ static bool check_evictions(struct import_losses *l, const struct member_line *m
         blame(l, m, "does not answer, and may have lost keys (see ANNEAL NODES)");
         return m->status == MEMBER_DOWN || waited_ms >= ANSWER_MS;
     }
-    l->some_tell_none |= !a.intact_ms;
     if (a.intact_ms && a.intact_ms <= ms_since(l, l->began_us) - a.age_ms) blame(l, m, "has evicted keys meanwhile, at its maxmemory");
     return true;
 }
@@ -223,8 +222,6 @@ static void put_tally(const struct tally *t, const char *what, struct buf *out) 
 static void put_losses(struct live *l, struct buf *out) {
     while (!import_losses_look(&l->losses) && !atomic_load(&l->importer->stops)) live_sleep(l, STEP_MS);
     buf_put_bytes(out, buf_bytes(&l->losses.text));
-    if (l->losses.some_tell_none)
-        warn(&l->importer->applier.status, "members of an older release or format level report no evictions. Look at their evicted_keys");
 }
 
 /* Returns false if the import has failed, or lacks a part of a snapshot. */

@@ -7,7 +7,6 @@
  *     mg page v               VA 2 X W          the stale value, and the lease */
 #include <sodium.h>
 
-#include "lattice/storage/level.h"
 #include "net/engine/on_leaf.h"
 #include "net/engine/idle.h"
 #include "net/engine/permit.h"
@@ -162,12 +161,6 @@ static bool may_touch(const struct request *r, enum ending ending) {
     return !has(r, 'T') || item_may_expire(r->call, item_time(r->call, r->meta.ttl), ending);
 }
 
-/* Nodes of format level 1 would go on to compare their own versions. */
-static bool may_choose_cas(const struct request *r) {
-    if (!has(r, 'E') || shard_level(call_locate(r->call, r->call->argv[1]).shard) > LEVEL_FIRST) return true;
-    return call_fail(r->call, "ERR the flag E only works after ANNEAL UPGRADE");
-}
-
 /* Reads the item after it was written. With the flag E, it gets that cas value until it changes again. */
 static void read_written(const struct request *r, struct cached *item) {
     item_peek(r->call, item);
@@ -196,7 +189,7 @@ void meta_get(struct call *call) {
     struct request r = request_of(call, 2);
     struct cached item;
     if ((has(&r, 'T') || has(&r, 'E') || has(&r, 'h') || has(&r, 'l')) && copy_leaves_to_member()) return;
-    if ((has(&r, 'N') && !may_choose_cas(&r)) || !may_touch(&r, ENDS_ANYWAY)) return;
+    if (!may_touch(&r, ENDS_ANYWAY)) return;
     call->no_touch = has(&r, 'u');
     item_find(call, &item);
     struct usage usage = has(&r, 'h') || has(&r, 'l') ? usage_of(call, &item) : (struct usage){0};
@@ -223,7 +216,7 @@ void meta_set(struct call *call) {
                                .or_stale = has(&r, 'I'), .version = r.meta.cas};
     store.creates = has(&r, 'N') && (store.how == MC_APPEND || store.how == MC_PREPEND);
     if (store.creates) store.at_ms = item_time(call, r.meta.vivify_ttl);
-    if (!may_choose_cas(&r) || !item_may_store(call, &store)) return;
+    if (!item_may_store(call, &store)) return;
     enum item_outcome outcome = item_store(call, &store);
     struct facts facts = {.letters = "cs", .size = store.value.len};
     if (outcome == ITEM_STORED && (has(&r, 'c') || has(&r, 's') || has(&r, 'E'))) {
@@ -256,7 +249,6 @@ void meta_delete(struct call *call) {
     struct request r = request_of(call, 2);
     struct cached item;
     enum item_outcome outcome = ITEM_STORED;
-    if ((has(&r, 'I') || has(&r, 'x')) && !may_choose_cas(&r)) return;
     call->no_touch = true;
     item_peek(call, &item);
     if (has(&r, 'C') && (!item_exists(&item) || item_cas(&item) != r.meta.cas)) {
@@ -282,7 +274,7 @@ void meta_count(struct call *call) {
     struct cached item;
     uint64_t result;
     enum item_outcome outcome = ITEM_STORED;
-    if (!may_choose_cas(&r) || !may_touch(&r, ENDS_IF_HERE)) return;
+    if (!may_touch(&r, ENDS_IF_HERE)) return;
     item_find(call, &item);
     bool existed = item_note(call, is_one_of(r.meta.mode, "D-") ? ITEMS_decr_hits : ITEMS_incr_hits, item_exists(&item));
     if (!existed) outcome = has(&r, 'N') ? item_begin_counter(call, r.meta.initial, item_time(call, r.meta.vivify_ttl)) : ITEM_NOT_FOUND;

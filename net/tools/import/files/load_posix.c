@@ -31,7 +31,7 @@
 
 /* Lets the next start finish an interrupted load. The file anneal-loading exists from before the first key until all keys are durable.
  *
- * Meanwhile the peers may have served clients: after ANNEAL FORGET, or with release 0.3.0. So a resumed load replaces no key.
+ * Meanwhile the peers may have served clients, after ANNEAL FORGET. So a resumed load replaces no key.
  * An absent key was either never loaded, or lost in the crash, or deleted by a client. The file tells these apart, since it has the dot of
  * each loaded key: if the node has applied that dot, the key was deleted, and must not come back.
  *
@@ -294,7 +294,7 @@ static bool wants_record(void *load, enum rdb_found found, const struct rdb_read
     return resume_lacks_key(&l->resume, reader, is_forwarded);
 }
 
-/* Voters that wait for the load take no rule, but those of 0.2.0 do not wait. The next start resumes the load, and forwards the keys. */
+/* Voters take no rule during the load, unless they have given up this node. The next start resumes the load, and forwards the keys. */
 static bool may_be_adopted(struct load *l) {
     struct bytes first = buf_bytes(&l->to_adopt);
     if (!first.len || !is_at_voters(host_rule(l->importer->host), *first.data, text_from(first, 1))) return true;

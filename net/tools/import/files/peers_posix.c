@@ -12,7 +12,7 @@
 #include "net/routing/forwarding/route.h"
 
 #define TURN_TO_LOAD_US INT64_C(2000000)
-#define ANSWER_US INT64_C(5000000)        /* a peer of 0.2.0 never answers */
+#define ANSWER_US INT64_C(5000000)        /* a peer may be frozen */
 #define ANNOUNCEMENTS_US INT64_C(1500000) /* the wait for the voters' rule and the slot map */
 #define WARN_US INT64_C(5000000)
 

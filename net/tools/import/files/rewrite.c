@@ -118,7 +118,6 @@ static struct pass *pass_new(struct rewrite *r) {
     const struct node *real = r->real->node;
     struct node_config config = {.clock = real->clock, .shards = SHARDS, .cluster_name = real->cluster_name, .node_id = 1};
     config.gossip = (struct gossip_config){GOSSIP_CONFIG_DEFAULT};
-    config.gossip.level = LEVEL_HIGHEST;
     struct pass *p = mem_zero(1, sizeof *p);
     p->node = node_new(&config);
     host_init(&p->host, p->node, r->config, NULL);
