@@ -16,7 +16,7 @@
 #include "sim/groups/groups.h"
 #include "sim/judges/decided.h"
 #include "sim/judges/far_values.h"
-#include "sim/judges/reply_limit.h"
+#include "sim/judges/fitting.h"
 #include "sim/judges/drills.h"
 #include "sim/judges/resets.h"
 #include "sim/judges/returns.h"
@@ -68,7 +68,6 @@ static void collect(struct run *r, uint32_t index) {
 static void on_restart(void *arg, uint32_t node, enum world_change change) {
     struct run *r = arg;
     if (change == WORLD_UP) {
-        levels_restarted(r, node);
         r->standings[node].self = self_of(world_node(r->world, node));
         if (r->swarm.disks) promises_checked(r, node);
         else if (r->swarm.stores) wholes_checked(r, node);
@@ -121,7 +120,6 @@ static void run_seed(struct run *r) {
     world_run(r->world, 500000 + 1000 * r->swarm.calm_ms);
     world_faults_begin(r->world);
     for (int64_t i = 0; i < r->swarm.ops && !r->failed; i++) {
-        levels_act(r, i);
         fitting_look(r);
         reasons_look(r, (uint64_t)i);
         stopping_acts(r);
@@ -132,7 +130,6 @@ static void run_seed(struct run *r) {
     verdicts_calm(r);
     if (!r->failed) check_settled(r);
     verdicts_settled(r);
-    if (!r->failed) levels_agree(r);
     if (!r->failed) fitting_check(r);
     check_ended(r);
     if (!r->failed && r->swarm.stores) check_comes_back(r);

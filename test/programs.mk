@@ -98,7 +98,7 @@ $(call obj,sim/locks/checker.c): SANFLAGS :=
 $(ORDER_CHECKED): $(call obj,sim/locks/checker.c)
 $(ORDER_CHECKED): LDLIBS += $(if $(findstring musl,$(shell $(CC) -dumpmachine)),,$(addprefix -Wl$(comma)--wrap=,$(LOCKS_WRAPPED)))
 
-SIM_WRAPPED := shard_remove losers_remove deleted_repeat repair_lifetimes revival_field_deleted gossip_fetch node_fetch_optional drops_sift resets_join resets_to_tell shard_take_step shard_end_lost shard_end_lost_items shard_write_held records_add records_add_bare shard_reset shard_evict shard_cull_record spill_cull_any shard_expire_early
+SIM_WRAPPED := shard_remove losers_remove deleted_repeat repair_lifetimes revival_field_deleted gossip_fetch node_fetch_optional drops_sift resets_join shard_take_step shard_end_lost shard_end_lost_items shard_write_held records_add records_add_bare shard_reset shard_evict shard_cull_record spill_cull_any shard_expire_early
 $(BUILD)/anneal-sim $(SIM_TESTS): LDLIBS += $(addprefix -Wl$(comma)--wrap=,$(SIM_WRAPPED))
 $(BUILD)/anneal-sim: $(call obj,$(SIM))
 	$(call run,link $@)$(CC) $(LDFLAGS) $(filter %.o,$^) -o $@ $(LDLIBS)

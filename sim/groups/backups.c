@@ -46,9 +46,8 @@ static struct bytes text_of(struct bytes reply) {
 
 /* ------------------------------------------------------------------ backups */
 
-/* Clients rename these keys during the backup, unless the new name is in another group. Members tell of that from level 3 on. */
+/* Clients rename these keys during the backup, unless the new name is in another group. */
 static unsigned make_renamed(struct trial *t, uint32_t index) {
-    if (gossip_level(world_node(t->world, 0)->gossip) < LEVEL_BACKUPS) return 0;
     calm_ask(t, index, "SELECT 0");
     for (unsigned i = 0; i < RENAMED; i++) calm_expect(t, calm_ask(t, index, "SET ~%c 1", 'a' + i), "+OK", "for a key to rename");
     return RENAMED;

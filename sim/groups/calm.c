@@ -11,7 +11,6 @@
 #include "net/groups/group.h"
 
 #define SETTLE_US (120 * SECOND_US)
-#define PROGRESS_US (20 * SECOND_US)
 #define ANSWER_US (20 * SECOND_US)
 #define LOOK_US 100000
 
@@ -85,23 +84,13 @@ static void explain(struct trial *t, uint32_t index) {
     overview_fini(&o);
 }
 
-/* Below format level 3 each shard migrates alone. A plan may then take long, but must make steady progress. */
-static bool migrates_steadily(struct trial *t, uint64_t *weight) {
-    const struct server *s = server_up(t, 0);
-    uint64_t before = *weight;
-    if (s && s->migrator && gossip_level(node_wide(s->host.node)) < LEVEL_SAFE_MIGRATION) *weight = map_weight(&host_group(&s->host)->map);
-    return *weight > before;
-}
-
 void calm_await(struct trial *t, const char *after) {
-    uint64_t weight = 0;
     for (int64_t start_us = trial_now(t), end_us = start_us + SETTLE_US; !t->has_failed;) {
         uint32_t index = 0;
         operators_forget_replaced(t);
         trial_run(t, LOOK_US);
         while (index < t->nodes && !lack_of(t, index)) index++;
         if (index == t->nodes) return;
-        if (migrates_steadily(t, &weight)) end_us = max_i64(end_us, trial_now(t) + PROGRESS_US);
         if (trial_now(t) > start_us + SETTLE_US / 2) operators_end_grace(t, index);
         if (trial_now(t) < end_us) continue;
         trial_fail(t, "long after %s, n%u %s", after, index, lack_of(t, index));

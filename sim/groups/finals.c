@@ -142,7 +142,7 @@ void finals_scan(struct trial *t) {
 
 static void check_cancel(struct trial *t) {
     uint32_t index = trial_draw(t, t->nodes);
-    if (t->has_failed || gossip_level(node_wide(world_node(t->world, index))) < LEVEL_SAFE_MIGRATION) return;
+    if (t->has_failed) return;
     if (t->swarm->ssds || t->swarm->voters || trial_draw(t, 2)) {
         finals_begin_move(t, index);
         plans_cancel(t, index);
@@ -176,7 +176,7 @@ static void check_backup(struct trial *t) {
     backups_take(t, &file);
     calm_await(t, "a backup");
     move_if_grouped(t);
-    if (gossip_level(world_node(t->world, 0)->gossip) >= LEVEL_SAFE_MIGRATION) logouts_end(t);
+    logouts_end(t);
     calm_expect(t, calm_ask(t, trial_draw(t, t->nodes), "FLUSHALL"), "+OK", "for FLUSHALL");
     calm_await(t, "FLUSHALL");
     move_if_grouped(t);

@@ -90,7 +90,6 @@ void forwarding_check(struct trial *t) {
     server_send(t, reader, NULL);
     for (unsigned i = 0; i < KEYS; i++) judge_order(t, writer, i, KEYS + i);
     if (!t->swarm->link_kbit && !trial_draw(t, 4)) judge_long_value(t, writer);
-    if (gossip_level(node_wide(t->servers[writer].host.node)) < LEVEL_FORWARD_REPORTS) return;
     calm_ask(t, reader, "HELLO 3");
     calm_ask(t, reader, "SUBSCRIBE changes");
     for (unsigned key = 0; key < KEYS; key++) judge_message(t, writer, reader, key);

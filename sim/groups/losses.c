@@ -120,7 +120,7 @@ void losses_note_given_up(struct trial *t, uint32_t index) {
     uint64_t times = world_times_given_up(t->world, index);
     const struct node *node = world_node(t->world, index);
     if (times != t->standings[index].times_given_up)
-        give_up(t, index, node && gossip_level(node->gossip) >= LEVEL_GRACE && !t->swarm->rooms && !t->swarm->ssds && !t->swarm->pads);
+        give_up(t, index, node && !t->swarm->rooms && !t->swarm->ssds && !t->swarm->pads);
     t->standings[index].times_given_up = times;
 }
 

@@ -29,8 +29,6 @@ static void plan(struct trial *t) {
     tell(t, trial_draw(t, t->nodes), words);
 }
 
-void operators_upgrade(struct trial *t) { tell(t, trial_draw(t, t->nodes), "ANNEAL UPGRADE"); }
-
 /* A new node that waits for a lost member asks for this. */
 static void forget(struct trial *t, uint32_t index, uint64_t id) {
     char words[48];
@@ -111,7 +109,6 @@ void operators_act(struct trial *t) {
     if (is_due(t, &t->plan_us, s->plans)) {
         do plan(t);
         while (!trial_draw(t, 4));
-        if (s->upgrade && !trial_draw(t, 4)) operators_upgrade(t);
         if (!trial_draw(t, 3)) world_mend(t->world);
         operators_forget_replaced(t);
     }

@@ -40,9 +40,9 @@ static void watch_logout(struct trial *t, uint32_t home) {
 }
 
 /* A write to a value that is not in memory is no update. */
-static bool is_promised(struct trial *t, uint32_t home) {
+static bool is_promised(const struct trial *t) {
     const struct swarm *s = t->swarm;
-    return !s->skew_ms && !s->drift && !s->ssds && gossip_level(world_node(t->world, home)->gossip) >= LEVEL_MARKED_DELETES;
+    return !s->skew_ms && !s->drift && !s->ssds;
 }
 
 static bool has_keys(struct trial *t, uint32_t index) {
@@ -54,7 +54,7 @@ void races_check(struct trial *t, const struct race_leaf *leaf) {
     calm_await(t, "the other checks");
     while (!t->has_failed && !leaf && far && !has_keys(t, far)) far--;
     while (!t->has_failed && home < t->nodes && (home == far || !has_keys(t, home))) home++;
-    if (t->has_failed || home == t->nodes || !is_promised(t, home)) return;
+    if (t->has_failed || home == t->nodes || !is_promised(t)) return;
     for (uint32_t i = 0; i < t->nodes; i++) server_send(t, i, NULL);
     STORIES_EACH calm_run(t, home, s->shared);
     calm_await(t, "some writes");

@@ -106,7 +106,7 @@ static void judge_transaction(struct trial *t, uint32_t index, unsigned n) {
 void renames_check(struct trial *t) {
     struct login_of_user logins[SESSIONS] = {0};
     for (uint32_t i = 0; i < t->nodes; i++) {
-        if (t->has_failed || gossip_level(node_wide(world_node(t->world, i))) < LEVEL_CROSS_GROUP) return;
+        if (t->has_failed) return;
         server_send(t, i, NULL);
         calm_expect(t, calm_ask(t, i, "CONFIG SET split-transactions yes"), "+OK", "for an option");
     }

@@ -21,11 +21,10 @@ void rules_follow(struct trial *t, struct server *s) {
     routing_follow_options(&s->host);
 }
 
-/* With several groups, the rule cannot change below format level 3. */
 void rules_act(struct trial *t, int64_t op) {
     const struct swarm *s = t->swarm;
     t->decides_families |=
-        s->voters && (!s->level || s->level >= LEVEL_RULE_CHANGES) && !s->upgrade && op == s->ops * (int64_t)(t->seed % 6) / 4;
+        s->voters && op == s->ops * (int64_t)(t->seed % 6) / 4;
 }
 
 static bool has_settled(struct trial *t, uint32_t index) {

@@ -72,12 +72,11 @@ static const struct group_id *owner_of(struct trial *t, const char *prefix, unsi
 }
 
 static void rename_sessions(struct trial *t, bool may_cross, bool has_crossed[SESSIONS]) {
-    bool crosses = may_cross && gossip_level(node_wide(world_node(t->world, 0))) >= LEVEL_CROSS_GROUP;
     for (unsigned n = 0; n < SESSIONS; n++) {
         if (!may_cross) trial_run(t, SECOND_US / 200); /* lets a checkpoint go on */
         bool stays = group_is(owner_of(t, "saved", n), owner_of(t, "renamed", n * n));
-        has_crossed[n] = crosses && !stays;
-        if (crosses || stays) calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
+        has_crossed[n] = may_cross && !stays;
+        if (may_cross || stays) calm_expect(t, calm_ask(t, 0, "RENAME saved:%u renamed:%u", n, n * n), "+OK", "for a saved session");
     }
     calm_await(t, "some renames");
 }

@@ -344,7 +344,7 @@ static int64_t move(struct trial *t, uint32_t index) {
         aims += counts.leader_changes;
     }
     t->upsets += aims != s->aims;
-    t->splits += !reaches_group(t, index) || (aims != s->aims && gossip_level(node_wide(s->host.node)) < LEVEL_FORWARD_REPORTS);
+    t->splits += !reaches_group(t, index);
     s->aims = aims;
     if (s->changes != atomic_load(&g->slot_map->changes)) follow_map(t, index);
     s->changes = atomic_load(&g->slot_map->changes);

@@ -147,18 +147,12 @@ static void judge_decided(struct pair *p) {
     }
 }
 
-/* ------------------------------------------------------------------ upgrade */
-
-static void judge_upgrade(struct pair *p) {
-    for (uint32_t i = 0; i < p->t->nodes; i++) calm_expect(p->t, calm_ask(p->t, i, "ANNEAL UPGRADE"), "+OK", "for ANNEAL UPGRADE");
-}
-
 void services_check(struct trial *t) {
     const struct swarm *s = t->swarm;
     const struct {
         bool is_drawn;
         void (*prepare)(struct pair *p), (*judge)(struct pair *p);
-    } all[] = {{s->upgrade, NULL, judge_upgrade}, {s->apps, make_sessions, judge_sessions}, {s->jobs, take_one_of_two_jobs, judge_jobs},
+    } all[] = {{s->apps, make_sessions, judge_sessions}, {s->jobs, take_one_of_two_jobs, judge_jobs},
                {s->travels, NULL, judge_tokens},  {s->caches, track, judge_tracking},       {s->posts, subscribe, judge_messages},
                {s->users, make_user, judge_user}, {s->voters, await_leader, judge_decided}};
     for (size_t i = 0; i < sizeof all / sizeof *all && !t->has_failed; i++) {

@@ -203,7 +203,6 @@ void saves_crash_in_move(struct trial *t); /* or soon after it */
 
 /* operators.c */
 void operators_act(struct trial *t);
-void operators_upgrade(struct trial *t);
 void operators_forget_replaced(struct trial *t);
 void operators_end_grace(struct trial *t, uint32_t index); /* of replaced members, if the node still waits for values */
 

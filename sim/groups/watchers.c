@@ -141,17 +141,11 @@ static void judge_copies(struct trial *t, uint32_t home, uint32_t writer) {
         }
 }
 
-static bool has_level(const struct trial *t) {
-    for (uint32_t i = 0; i < t->nodes; i++)
-        if (gossip_level(node_wide(t->servers[i].host.node)) < LEVEL_FORWARD_REPORTS) return false;
-    return true;
-}
-
 void watchers_check(struct trial *t) {
     enum upset upset = (enum upset)trial_draw(t, t->swarm->voters ? UPSETS : UPSET_ELECTION);
     unsigned database = upset == UPSET_ELECTION ? DATABASES : upset == UPSET_RULE ? RULE_DATABASE : trial_draw(t, DATABASES);
     uint32_t home = trial_draw(t, t->nodes), writer = (home + 1) % t->nodes;
-    if (t->has_failed || !has_level(t)) return;
+    if (t->has_failed) return;
     services_await_leader(t);
     for (uint32_t i = 0; i < t->nodes; i++) server_set_events(t, i, "Exs");
     if (upset == UPSET_RULE && trial_draw(t, 2)) change_rule(t);

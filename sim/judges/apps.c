@@ -8,7 +8,6 @@
 #include <stdio.h>
 
 #include "gossip/replication/grace.h"
-#include "lattice/values/format.h"
 #include "sim/judges/story.h"
 
 #define STORIES_MAX 1024u
@@ -162,12 +161,6 @@ static struct story *story_new(struct run *r, uint32_t index, enum app app) {
     return s;
 }
 
-static bool makes_promises(const struct node *node) {
-    for (uint32_t s = 0; s < node->shard_count; s++)
-        if (shard_level(node->shards[s]) < LEVEL_LIFETIMES) return false;
-    return true;
-}
-
 /* No time passes during a visit, so its client first waits for room and for the value. False: the node has ended meanwhile. */
 static bool await_key(struct run *r, uint32_t index, const struct story *s) {
     if (!r->swarm.patience) return true;
@@ -177,7 +170,7 @@ static bool await_key(struct run *r, uint32_t index, const struct story *s) {
     if (world_node(r->world, index) && client_lacks(r, index, s->key)) /* only a write waits for an expired value */
         client_may_await(r, index, 4, (const char *[]){"EVAL", "return", "1", s->key});
     apps_tick(r);
-    return world_node(r->world, index) && !world_stands_still(r->world, index) && makes_promises(world_node(r->world, index));
+    return world_node(r->world, index) && !world_stands_still(r->world, index);
 }
 
 static void visit(struct run *r, uint32_t index, struct story *s) {
@@ -204,7 +197,7 @@ static void race(struct run *r, struct story *s) {
         uint32_t index = (uint32_t)rng_below(rng, world_node_count(r->world));
         if (!world_node(r->world, index) || world_stands_still(r->world, index)) continue;
         client_touches(r, index);
-        if (world_node(r->world, index) && makes_promises(world_node(r->world, index))) visit(r, index, s);
+        if (world_node(r->world, index)) visit(r, index, s);
     }
 }
 
@@ -212,7 +205,7 @@ void apps_act(struct run *r, uint32_t index) {
     static const enum app racing[] = {APP_LOGIN, APP_LOGIN, APP_LOGIN, APP_SCORE, APP_CLAIM};
     struct apps *a = r->apps;
     struct rng *rng = world_rng(r->world);
-    if (!world_node(r->world, index) || !makes_promises(world_node(r->world, index))) return;
+    if (!world_node(r->world, index)) return;
     bool races = r->swarm.races && rng_percent(rng, (unsigned)r->swarm.races);
     bool of_field = !races && r->swarm.fields && rng_percent(rng, (unsigned)r->swarm.fields);
     enum app app = races      ? racing[rng_below(rng, sizeof racing / sizeof *racing)]

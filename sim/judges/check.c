@@ -143,7 +143,6 @@ void check_key(struct run *r, uint32_t index, uint32_t key) {
     struct model_cut cut = model_cut(r->model, shard, seen, count);
     cut.node = self_of(node).node;
     note_behind(r, index);
-    cut.lacks_resets = resets_were_missed() && (!r->is_over || r->counts.rolled_back);
     bool checking = r->checking;
     r->counts.reads++;
     if (!r->failed && !key_is_allowed(r, index, &cut, key, name) && world_node(r->world, index)) {
@@ -452,7 +451,6 @@ static void settle(struct run *r) {
         world_run(r->world, world_now_us(r->world) + 500000);
         clients_retry(r);
         if (world_now_us(r->world) >= end - SETTLE_US / 2) world_end_slow_slices(r->world);
-        if (swarm_deletes(&r->swarm)) levels_finish(r); /* at the first level, no value is found to be lost */
         if (!may_forget || world_now_us(r->world) < end - SETTLE_US / 2 || !all_agree(r) || all_are_whole(r)) continue;
         forget_the_dead(r);
         may_forget = false;
@@ -527,7 +525,7 @@ static void check_listings(struct run *r) {
     world_run(r->world, world_now_us(r->world) + 5 * r->swarm.heartbeat_ms * 1000);
     while (whole < nodes && evicted_on(r, whole)) whole++;
     while (small < nodes && !evicted_on(r, small)) small++;
-    if (whole < nodes && small < nodes && all_agree(r) && gossip_level(world_node(r->world, small)->gossip) >= LEVEL_SAFE_EVICTION)
+    if (whole < nodes && small < nodes && all_agree(r))
         check_listing(r, small, whole);
 }
 

@@ -83,7 +83,7 @@ static void judge_winner(const struct visit *v, uint32_t number, const struct de
         v->r->app_counts.claims_granted += d->condition == CONDITION_NX && d->saw;
     } else if (!shown || is_earlier(shown, d)) {
         visit_fails(v, "has lost a value against no earlier concurrent one");
-    } else if (shown->condition == CONDITION_NX && (v->healed || v->index == shown->node) && evicts_whole_keys(v->r) &&
+    } else if (shown->condition == CONDITION_NX && (v->healed || v->index == shown->node) &&
                !excuse(EXCUSE_NX_WITHOUT_ITS_NODE, deed_has_restarted(v, shown)) &&
                !excuse(EXCUSE_VOID_BESIDE_GHOST, may_have_ghosts(v->r) && __builtin_popcountll(concurrent_with(v->story, number)) > 1)) {
         visit_fails(v, "shows an NX, although an earlier concurrent value has not expired");

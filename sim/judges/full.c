@@ -75,7 +75,6 @@ static void judge_hits(struct run *r, uint32_t index, const struct cached *c, lo
 static void judge_part(struct run *r, uint32_t index, const struct cached *c) {
     uint64_t key = key_of(r, index, c->key);
     if (!journal_has_all(world_node(r->world, index), key) || journal_flushed(key, c->database)) return;
-    if (journal_evicted(key) && !evicts_whole_keys(r)) return;
     run_fail(r, index, "%s of database %u is not whole", c->key, c->database);
 }
 
@@ -127,7 +126,7 @@ static void judge_policy(struct run *r, uint32_t index, const struct cached *c) 
 
 static bool is_calm(const struct swarm *s) {
     return !(s->cuts || s->crashes || s->crashes_all || s->stops || s->slows || s->leaves || s->forgets || s->ooms || s->loss ||
-             s->corrupts || s->flushes || s->databases || s->late || s->upgrade || s->regions || s->disks || s->big || s->terms ||
+             s->corrupts || s->flushes || s->databases || s->late || s->regions || s->disks || s->big || s->terms ||
              s->dead || s->blackouts) &&
            s->latency_us < s->pause_us;
 }

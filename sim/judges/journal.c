@@ -255,7 +255,7 @@ void __wrap_shard_reset(struct shard *shard, uint32_t self) {
 }
 
 bool __wrap_shard_remove(struct shard *shard, struct key_ref ref, enum removal_reason reason, int64_t now_ms) {
-    journal.deleting_ms = reason == REMOVAL_DELETED && shard_level(shard) >= LEVEL_MARKED_DELETES ? now_ms : 0;
+    journal.deleting_ms = reason == REMOVAL_DELETED && !shard_has_raft_format(shard) ? now_ms : 0;
     bool was_there = __real_shard_remove(shard, ref, reason, now_ms);
     journal.deleting_ms = 0;
     return was_there;

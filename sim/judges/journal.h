@@ -25,7 +25,7 @@ struct mutation {
     enum cause cause;
     bool deletes, increments; /* the whole key; a string */
     bool sets;                /* a string */
-    int64_t deleted_ms;       /* of a client's DEL at format level 3: the time of its node. Else 0 */
+    int64_t deleted_ms;       /* of a client's DEL: the time of its node. Else 0 */
     int64_t voids_before_ms;  /* such a DEL wins against concurrent strings that are older */
     bool is_outdated;         /* it sets such a string */
 };

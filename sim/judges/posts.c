@@ -83,7 +83,7 @@ static uint64_t publish(struct run *r, uint32_t index) {
     const struct node *node = world_node(r->world, index);
     uint64_t life = node ? self_of(node).incarnation : 0;
     uint32_t write = r->clients[index].last_write;
-    if (!node || !write || journal_at(write)->by.incarnation != life || gossip_level(node->gossip) < LEVEL_MESSAGE_ORDER) write = 0;
+    if (!node || !write || journal_at(write)->by.incarnation != life) write = 0;
     snprintf(text, sizeof text, "%u %llu %llu %llu %u", index, (unsigned long long)(node ? self_of(node).node : 0), (unsigned long long)number,
              (unsigned long long)r->clients[index].last_post, write);
     if (client_ask(r, index, 3, (const char *[]){"PUBLISH", "news", text}).data[0] != ':') return 0;

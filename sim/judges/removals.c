@@ -9,8 +9,6 @@ uint64_t key_of(const struct run *r, uint32_t index, const char *name) {
     return journal_key(world_process(r->world, index), client_database(r, index), name);
 }
 
-bool evicts_whole_keys(const struct run *r) { return r->swarm.level ? r->swarm.level >= LEVEL_SAFE_EVICTION : !r->swarm.upgrade; }
-
 uint32_t key_evicted(const struct run *r, uint32_t index, const char *name) {
     return swarm_deletes(&r->swarm) ? journal_evicted(key_of(r, index, name)) : 0;
 }

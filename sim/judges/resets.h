@@ -7,6 +7,5 @@
 
 void resets_watch(void);                  /* a run begins */
 bool resets_were_skipped(uint32_t shard); /* a node has applied such a write from a store or a log */
-bool resets_were_missed(void);            /* a node has sent writes below format level 3, which promises no such order */
 
 #endif

@@ -39,7 +39,6 @@
     X(awaited, "items or timeouts of clients that waited for an item")                                 \
     X(leaves, "nodes that left")                                                                       \
     X(forgotten, "members that were declared gone by hand")                                            \
-    X(upgrades, "clusters that an operator raised to the highest format level")                        \
     X(rolled_back, "nodes that came back with less than they had before")                              \
     X(wholes, "nodes that came back and had to have all that they had applied a moment before")        \
     X(promises, "shards that came back with all acknowledged writes")                                  \
@@ -291,10 +290,6 @@ struct run {
     uint64_t posted; /* messages of channels */
     struct revoked_key revoked[REVOKED_KEYS]; /* the newest */
     uint64_t revoked_next;
-    struct {
-        unsigned seen[WORLD_NODES_MAX], logged[WORLD_NODES_MAX];
-        bool upgraded;
-    } levels; /* see levels.c */
     struct long_strings *long_strings; /* NULL: none was used yet */
     struct field_orders *field_orders; /* NULL: none was used yet */
     struct apps *apps;
@@ -360,7 +355,6 @@ void reasons_look(struct run *r, uint64_t step);
 /* removals.c. Keys are in the database that the node's client has selected. */
 void removals_note(struct run *r, const struct node *node, const struct mutation *m);
 uint64_t key_of(const struct run *r, uint32_t index, const char *name); /* for the journal */
-bool evicts_whole_keys(const struct run *r); /* the run began at format level 3, which promises that */
 /* The number of the key's last mutation that eviction may have removed; or eviction or a flush. 0: there is none. */
 uint32_t key_evicted(const struct run *r, uint32_t index, const char *name);
 uint32_t key_removed(const struct run *r, uint32_t index, const char *name);
@@ -384,10 +378,6 @@ uint64_t applied_of(const struct node *node, uint32_t shard, struct replica_id i
 void note_issued(struct run *r, const struct node *node);
 void check_key(struct run *r, uint32_t index, uint32_t key);
 void check_state(struct run *r, uint32_t index); /* checks each shard's counts and context, and that nothing applied was forgotten */
-void levels_act(struct run *r, int64_t op);      /* levels.c: before each command of a client */
-void levels_restarted(struct run *r, uint32_t index);
-void levels_finish(struct run *r);               /* the faults are over: the operator tries the upgrade again */
-void levels_agree(struct run *r);
 void check_ended(struct run *r);                 /* no stream in the object store was closed while its node was a member */
 void limits_end(struct run *r);                  /* the faults are over, and no node has a maxmemory any more */
 void check_settled(struct run *r);               /* ends all faults, waits until all nodes agree, and checks what they show */

@@ -85,8 +85,7 @@ void session_judge_survivors(const struct visit *v, uint64_t wanted, uint64_t sh
 }
 
 bool session_seems_expired(const struct visit *v) {
-    return v->until_ms == ABSENT && v->here & 1 && latest_of(v->story, v->here) < v->now_ms &&
-           gossip_level(v->node->gossip) >= LEVEL_REVIVAL;
+    return v->until_ms == ABSENT && v->here & 1 && latest_of(v->story, v->here) < v->now_ms;
 }
 
 void session_judge(const struct visit *v) {
@@ -95,7 +94,7 @@ void session_judge(const struct visit *v) {
     bool shown = v->until_ms != ABSENT;
     if (shown && is_overdue_somewhere(v)) s->was_overdue = true;
     items_judge(v);
-    if (v->evicted && evicts_whole_keys(v->r) && !has_only_lost_writes(v)) judge_evicted(v);
+    if (v->evicted && !has_only_lost_writes(v)) judge_evicted(v);
     if (!v->informed || !terms) return;
     if (v->until_ms > latest_of(s, terms)) visit_fails(v, "lives longer than any client has asked for");
     if (deeds_of(s, DEED_DELETE)) {

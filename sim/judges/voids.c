@@ -144,7 +144,7 @@ static bool is_void_update(const struct visit *v, const struct deed *d, const st
 static enum loss loss_of(const struct visit *v, uint32_t number, enum excuse *why) {
     const struct story *s = v->story;
     const struct deed *d = &s->deeds[number];
-    uint64_t rivals = s->excused || !evicts_whole_keys(v->r) ? 0 : concurrent_with(s, number) & v->here;
+    uint64_t rivals = s->excused ? 0 : concurrent_with(s, number) & v->here;
     for (uint32_t i = 0; i < s->count; i++) {
         const struct deed *del = &s->deeds[i];
         if (!(rivals & deed_bit(i)) || !del_of(del)) continue;

@@ -94,7 +94,6 @@ static void set_maxmemory(struct run *r, uint32_t index, const char *bytes) {
 static void check_full_leader(struct run *r) {
     size_t leader = find_leader(r);
     uint32_t full = voter_at(r, leader), other = voter_at(r, leader + 1);
-    if (gossip_level(world_node(r->world, full)->gossip) < LEVEL_VOTER_REPORTS) return;
     set_maxmemory(r, full, "1");
     int64_t end_us = after(r, PATIENCE_US);
     for (size_t is = leader; (is == leader || is == voter_count(r)) && !r->failed; is = find_leader(r)) {

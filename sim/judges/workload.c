@@ -391,7 +391,6 @@ static void forget(struct run *r) {
     struct bytes reply = client_ask(r, index, is_final ? 4 : 3, (const char *[]){"ANNEAL", "FORGET", id, "FINAL"});
     if (reply.data[0] != '+') return;
     r->counts.forgotten++;
-    if (gossip_level(world_node(r->world, index)->gossip) < LEVEL_GRACE) world_gives_up(r->world, (uint32_t)strtoul(id, NULL, 16) - 1);
 }
 
 static void operator_acts(struct run *r) {

@@ -28,7 +28,6 @@ static void run_clients(struct edge *e, int64_t ops) {
         int64_t pause_us = edge_draw(e, e->swarm->pause_us);
         if (!e->trial->is_calm) {
             operators_act(e->trial);
-            if (e->swarm->upgrade && i == ops * e->swarm->upgrade / 100) operators_upgrade(e->trial);
             edge_faults_act(e, pause_us);
         }
         e->wants_flush |= e->swarm->flushes && !edge_draw(e, ops);
@@ -54,7 +53,6 @@ static void run_with_faults(struct edge *e) {
     if (t->has_failed) return;
     forget_replaced(e);
     finals_settle(t);
-    if (e->swarm->upgrade || (e->swarm->level && !e->swarm->ungrouped)) calm_ask(t, 0, "ANNEAL UPGRADE"); /* or groups refuse leaves */
     services_await_leader(t);
     edge_await_leaves(e);
     edge_finals_agree(e);

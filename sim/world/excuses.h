@@ -13,7 +13,6 @@
     X(BIT_FLIP)                                                                                                                            \
     X(DECLARED_GONE)                                                                                                                       \
     X(LOG_DISCARDED)                                                                                                                       \
-    X(GONE_FOR_NEWCOMER)                                                                                                                   \
     X(GONE_FOR_MEMORY)                                                                                                                     \
     X(USER_CHANGE_LOST)                                                                                                                    \
     X(EVICTED_NOT_AWAITED)                                                                                                                 \

@@ -19,7 +19,6 @@ void swarm_print_features(const struct swarm *s) {
         {"groups-of-256-shards", s->groups > 1 && s->shards == 256},
         {"leaves", leaves},
         {"voters", s->voters},
-        {"upgrade", (plain || moves || leaves) && s->upgrade},
         {"regions", s->regions > 1 && s->nodes > 1},
         {"slow-links", s->link_kbit && s->nodes > 1},
         {"users", (plain || moves || leaves) && s->users},

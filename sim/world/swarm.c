@@ -256,14 +256,6 @@ static void pick_revokes(uint64_t seed, struct swarm *s) {
     if (s->revokes && !s->lives) s->lives = 1;
 }
 
-/* In half of these runs all clocks are right, so that more can be checked. */
-static void pick_upgrade(uint64_t seed, struct swarm *s) {
-    struct rng rng;
-    rng_seed(&rng, seed ^ 0x1e7e1);
-    s->upgrade = maybe(&rng, 15, 90);
-    s->founds = s->upgrade && rng_percent(&rng, 25);
-}
-
 static void pick_tags(uint64_t seed, struct swarm *s) {
     struct rng rng;
     rng_seed(&rng, seed ^ 0x7a95);
@@ -304,10 +296,10 @@ static void pick_store_habits(uint64_t seed, struct swarm *s) {
     s->page_names = maybe(&rng, 50, 20);
 }
 
-/* A copy is a peer that the judges do not know. Below level 3 its original has no grace period, and is waited for as long as any cut lasts. */
+/* A copy is a peer that the judges do not know. */
 static void expect_copies(struct swarm *s) {
     s->waits = s->pods = 0;
-    if (s->upgrade || s->level || s->founds || !s->replaced_ms) s->replaced_ms = 1000000;
+    if (!s->replaced_ms) s->replaced_ms = 1000000;
 }
 
 #define APPS_PERCENT 35 /* of the runs */
@@ -364,7 +356,7 @@ static void pick_defaults(uint64_t seed, const struct swarm *given, struct swarm
 /* Nothing goes wrong, so keys that are used all the time must stay. */
 static void shape_calm(struct swarm *s) {
     s->cuts = s->crashes = s->crashes_all = s->stops = s->slows = s->leaves = s->forgets = s->loss = s->corrupts = s->flushes = 0;
-    s->late = s->upgrade = s->regions = s->disks = s->big = s->names = s->ooms = s->terms = s->dead = s->databases = 0;
+    s->late = s->regions = s->disks = s->big = s->names = s->ooms = s->terms = s->dead = s->databases = 0;
     s->latency_us = 500;
     s->pause_us = 100000;
 }
@@ -503,7 +495,7 @@ static void pick_groups(uint64_t seed, int64_t groups, struct swarm *s) {
     s->voters = groups > 1 && rng_percent(&rng, 15) ? 3 : 0;
     /* Small shards migrate together from 16 on. */
     if (rng_percent(&rng, 30)) s->shards = rng_percent(&rng, 25) ? 256 : s->rooms || s->caps ? 16 : 32;
-    s->dead = s->misfits = s->copies = s->rekeys = s->founds = s->budget = s->names = s->lives = s->revokes = 0;
+    s->dead = s->misfits = s->copies = s->rekeys = s->budget = s->names = s->lives = s->revokes = 0;
 }
 
 /* Without groups, the SSDs are those of nodes that evict, and may be small. With groups no key may be lost, so they have room for all. */
@@ -529,7 +521,7 @@ static void pick_saves(uint64_t seed, const struct swarm *given, struct swarm *s
 static void shape_measured(struct swarm *s) {
     shape_calm(s);
     s->ooms = s->jumps = s->skew_ms = s->drift = s->duplicates = s->reorders = s->stores = s->rooms = s->terms = s->plans = s->past = 0;
-    s->caps = s->voters = s->upgrade = s->users = 0;
+    s->caps = s->voters = s->users = 0;
     s->heartbeat_ms = s->calm_ms = 1000;
     s->gone_ms = INT64_C(86400000);
     s->log_bytes = s->piece_bytes = 1 << 22;
@@ -636,8 +628,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (given->nodes != SWARM_UNSET) out->rooms = out->caps = out->budget = out->pages = out->travels = 0, out->larges = 1; /* a run that was kept before there were limits, and tokens */
     else pick_revokes(seed, out); /* and these */
     if (given->tags) pick_tags(seed, out);
-    out->upgrade = out->founds = out->retire_ms = out->replaced_ms = out->misfits = out->copies = out->names = out->terms = out->rekeys = 0;
-    if (given->nodes == SWARM_UNSET) pick_upgrade(seed, out);
+    out->retire_ms = out->replaced_ms = out->misfits = out->copies = out->names = out->terms = out->rekeys = 0;
     if (given->nodes == SWARM_UNSET) pick_retiring(seed, out);
     if (given->nodes == SWARM_UNSET) pick_mistakes(seed, out);
     if (given->nodes == SWARM_UNSET) pick_operations(seed, out);
@@ -681,8 +672,7 @@ static void pick_members(uint64_t seed, const struct swarm *given, struct swarm 
     if (!out->apps) out->fields = out->races = 0;
     if (out->caps) out->large = 0; /* a few tallies of 2 kB would fill such a node */
     if (out->large < 2 || out->rooms || out->caps) out->editions = 0; /* a full node would evict them */
-    if (out->upgrade && !out->level && (out->apps || out->voters || out->groups)) out->level = LEVEL_LIFETIMES; /* the least that they need */
-    if (out->rooms || out->caps || (out->level ? out->level < LEVEL_FIELD_ORDER : out->upgrade)) out->orders = 0;
+    if (out->rooms || out->caps) out->orders = 0;
     if (out->rooms && !out->strands) keep_values(out);
     if (out->saves) out->disks = 1;
     if ((out->apps || (out->rooms && out->revokes)) && !out->lives && !out->groups) out->skew_ms = out->jumps = out->drift = 0; /* without `lives`, all clocks would be wrong */

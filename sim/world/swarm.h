@@ -39,7 +39,7 @@
     X(zsets, 0, 100, "weight of ZADD; 0: no sorted sets at all")                                                                    \
     X(sketches, 0, 100, "percent of commands that use HyperLogLogs")                                                                \
     X(patches, 0, 100, "percent of commands that change parts of long strings")                                                     \
-    X(orders, 0, 100, "percent of commands that use hashes whose fields are read by position; needs level 3, and no eviction")      \
+    X(orders, 0, 100, "percent of commands that use hashes whose fields are read by position; needs no eviction")      \
     X(streams, 0, 100, "percent of commands that use streams")                                                                      \
     X(lists, 0, 100, "percent of the other commands that use lists")                                                             \
     X(flushes, 0, 1000, "FLUSHALLs in 1000 commands")                                                                               \
@@ -110,8 +110,6 @@
     X(apps, 0, 100, "percent of commands of applications: sessions, rate limiters, settings; then at most one clock is wrong")      \
     X(fields, 0, 100, "percent of the commands of applications that use fields with expiries")                                      \
     X(races, 0, 100, "percent of the commands of applications that race: logouts, best scores, NX")                                 \
-    X(upgrade, 0, 100, "percent of the commands after which an operator upgrades; 0: nodes start at the highest format level")      \
-    X(founds, 0, 1, "1: nodes that start at the first format level take the highest by themselves if the cluster is new")           \
     X(revokes, 0, 100, "percent of commands that revoke keys, or write or read such keys")                                          \
     X(tags, 0, 100, "percent of commands that purge tags, or write or read keys with tags")                                \
     X(retire_ms, 0, 1000000, "replicas that have ended are retired after this time; 0: never")                                     \
@@ -149,7 +147,6 @@
     X(floods, 0, 1000, "times a minute that foreign traffic fills such a queue; with --load and no partition, once")                \
     X(pads, 0, 100, "percent of the clients' values that get padding, which their judges do not see")                               \
     X(pad_bytes, 16, 1 << 20, "size of that padding")                                                                               \
-    X(level, 0, 255, "the format level at which nodes start; 0: the highest, or the first with --upgrade")                          \
     X(load, 0, 1000, "compressed pages, in percent of link_kbit; such a run has its own clients and judges. 0: none")               \
     X(load_ms, 0, 3600000, "pages are written for this time")                                                                       \
     X(page_bytes, 0, 1 << 24, "size of these pages")                                                                                \

@@ -235,11 +235,8 @@ struct node_config node_config_of(struct sim_node *n) {
     config.gossip.gone_ms = s->gone_ms;
     config.gossip.replaced_ms = s->replaced_ms;
     config.gossip.retire.after_ms = s->retire_ms;
-    if (s->upgrade) config.gossip.level = LEVEL_FIRST;
-    if (s->level && s->level <= FORMAT_LEVEL) config.gossip.level = (unsigned)s->level;
-    config.gossip.founds = s->founds;
     if (s->rekeys) keys_of(n, &config.gossip.keys);
-    config.gossip.home = s->copies || s->misfits || s->groups ? (uint64_t)n->port << 8 | n->index : 0;
+    config.gossip.home = (uint64_t)n->port << 8 | n->index;
     return config;
 }
 

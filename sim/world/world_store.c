@@ -67,7 +67,6 @@ static void was_closed(void *arg, struct replica_id self) {
     n->ended_alive = n->ended_alive || !n->given_up;
     node_was_closed(n->node, self);
 }
-static void level_found(void *arg, unsigned level) { node_found_level(((struct sim_node *)arg)->node, level); }
 static void judged(void *arg) { node_judged(((struct sim_node *)arg)->node); }
 static void members_heard(void *arg, struct bytes table) { node_heard_members(((struct sim_node *)arg)->node, table); }
 
@@ -118,7 +117,6 @@ void node_open_archive(struct sim_node *n) {
     config.members_read = members_heard;
     config.stream_closed = was_closed;
     config.disk_data_checked = judged;
-    config.level_found = level_found;
     config.note = note;
     config.arg = n;
     n->archive = archive_new(&config);

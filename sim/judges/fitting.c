@@ -4,7 +4,7 @@
  * - A stray in a sound network is refused, for the right reason, and no node resyncs because of it.
  * - A node that is only cut off or slow is not declared gone before gone_ms.
  * - A node without a disk that is killed and replaced is soon no member any more. */
-#include "sim/judges/reply_limit.h"
+#include "sim/judges/fitting.h"
 
 #define STRAY_US INT64_C(40000000)
 #define LOADED_US INT64_C(5000000) /* a node that has loaded dials its peers by then */
@@ -87,13 +87,9 @@ static void check_replacing(struct run *r) {
 void fitting_check(struct run *r) {
     static const enum unfit faults[] = {UNFIT_NAME, UNFIT_SHARDS, UNFIT_KEY};
     const struct swarm *s = &r->swarm;
-    bool starts_late = s->late || (s->stores && (s->store_fails || s->store_outs)); /* such a node arrives like a new one */
     bool keeps_all = !s->pods && !s->leaves && !s->terms && !s->forgets && s->gone_ms > world_now_us(r->world) / 1000;
-    /* Nodes without disks that have all restarted may have forgotten a member, and take it for a new one. */
-    bool remembers = s->disks || world_has_first_process(r->world);
     for (uint32_t i = 0; i < world_node_count(r->world) && s->replaced_ms && keeps_all; i++)
-        if (world_times_given_up(r->world, i) && !excuse(EXCUSE_GONE_FOR_MEMORY, s->revokes && (s->budget || s->caps || s->rooms)) &&
-            !excuse(EXCUSE_GONE_FOR_NEWCOMER, (starts_late || !remembers) && (s->upgrade || s->level || s->founds)))
+        if (world_times_given_up(r->world, i) && !excuse(EXCUSE_GONE_FOR_MEMORY, s->revokes && (s->budget || s->caps || s->rooms)))
             run_fail(r, i, "was declared gone, and no new node had taken its place");
     if (s->misfits && !r->failed) check_stray(r, faults[rng_below(world_rng(r->world), 3)]);
     if (s->copies && !r->failed) check_stray(r, UNFIT_NODE_ID);

@@ -1,6 +1,6 @@
-/* Copies, nodes that do not fit, and nodes that are replaced (reply_limit.c). */
-#ifndef ANNEAL_SIM_JUDGES_REPLY_LIMIT_H
-#define ANNEAL_SIM_JUDGES_REPLY_LIMIT_H
+/* Copies, nodes that do not fit, and nodes that are replaced (fitting.c). */
+#ifndef ANNEAL_SIM_JUDGES_FITTING_H
+#define ANNEAL_SIM_JUDGES_FITTING_H
 
 #include "sim/judges/run.h"
 
