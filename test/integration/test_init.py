@@ -6,11 +6,15 @@ import re
 import signal
 import ssl
 import subprocess
+import sys
 import urllib.request
 
 import pytest
 import redis
 from servers import PATIENCE, ROOT, SERVER, free_port, until
+
+sys.path.append(os.path.join(ROOT, "test/manual"))
+import pages  # noqa: E402
 
 EU, US, AP, SITE = (f"127.0.0.{n}" for n in (11, 12, 13, 21))
 
@@ -162,13 +166,11 @@ def test_a_folder_with_other_files_is_refused(tmp_path):
 
 
 @pytest.mark.parametrize("flag, page", [("--sessions", "sessions"), ("--cache", "cache-libraries")])
-def test_each_library_gets_its_row_of_the_manual(tmp_path, flag, page):
-    text = pathlib.Path(ROOT, f"net/docs/{page}.md").read_text()
-    names = re.findall(r"`([\w-]+)`", re.search(r"\[`--init`\]\(.*", text)[0])[1:]
-    rows = [[re.findall(r"`(.+?)`", cell.replace("\\|", "|")) for cell in row.split(" | ")] for row in re.findall(r"(?m)^\| \*\*.*", text)]
-    assert len(names) == len(rows) > 8
-    for name, (_, options, *rest) in zip(names, rows):
+def test_each_library_gets_the_options_and_acl_of_the_manual(tmp_path, flag, page):
+    sections = pages.libraries(pathlib.Path(ROOT, f"net/docs/{page}.md")).values()
+    assert len(sections) > 8
+    for section in sections:
+        name, = re.findall(rf"`{flag} ([\w-]+)`", section.text)
         init(tmp_path / name, "eu=10.0.0.1", flag, name)
-        options += [f"maxmemory-policy {rest.pop(0)[0]}"] if flag == "--cache" else []
-        assert (tmp_path / name / "members.conf").read_text().split("object-store\n")[1].splitlines() == options
-        assert re.search(r"user app on #\w+ (.*) \+ping \+echo", (tmp_path / name / "users.acl").read_text())[1] == rest[0][0]
+        assert (tmp_path / name / "members.conf").read_text().split("object-store\n")[1].splitlines() == section.options
+        assert re.search(r"user app on #\w+ (.*) \+ping \+echo", (tmp_path / name / "users.acl").read_text())[1] == section.code("ACL")[0]

@@ -31,6 +31,30 @@ class Step:
     shown: list
 
 
+@dataclasses.dataclass
+class Library:
+    """The section of a page on one library."""
+    text: str
+
+    @property
+    def options(self):
+        return [line for block in split(self.text)[1] if block.kind == "conf" for line in block.lines]
+
+    def item(self, label):
+        """The text of the line `- label: text`."""
+        text, = re.findall(rf"(?m)^- {label}: (.*)", self.text)
+        return text
+
+    def code(self, label):
+        """The parts of that line that stand in backticks."""
+        return re.findall("`(.+?)`", self.item(label))
+
+
+def libraries(page):
+    """By title. On a page about libraries, each heading of the third level begins the section of one."""
+    return {title: Library(text) for title, text in re.findall(r"(?ms)^### ([^\n]+)\n(.*?)(?=^##|\Z)", page.read_text())}
+
+
 def markdown_files():
     for folder, folders, files in os.walk(ROOT):
         folders[:] = [f for f in folders if f not in (".git", "build", "node_modules", ".pytest_cache")]

@@ -3,16 +3,18 @@ import dataclasses
 import pathlib
 import re
 
+import pages
 from pages import ROOT
 
 PAGE, SITES = ROOT / "net/docs/cache-libraries.md", pathlib.Path(__file__).resolve().parent / "sites"
+SECTIONS = pages.libraries(PAGE)
 PACKAGES = ROOT / "build/caches"
 
 
 @dataclasses.dataclass
 class Library:
     name: str
-    title: str  # of its row
+    title: str  # of its section
     site: str  # a file or a folder
     ways: tuple  # to invalidate one row
     rare_ways: tuple = ("flush",)  # too costly for the benchmark, which changes rows all the time
@@ -22,14 +24,15 @@ class Library:
     names_keys: bool = False  # it invalidates only by DEL and SET, which win without cache-keys
 
     def __post_init__(self):
-        row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
-        cells = [re.findall("`(.+?)`", cell.replace(r"\|", "|")) for cell in row.split(" | ")]
-        _, self.options, (self.policy,), (self.acl,), settings, _ = cells
-        self.has_lock = "is decided" in row
+        section = SECTIONS[self.title]
+        *self.options, policy = section.options
+        self.policy, = re.fullmatch(r"maxmemory-policy (.+)", policy).groups()
+        (self.acl,), settings = section.code("ACL"), section.code("Settings")
+        self.has_lock = "is decided" in section.item("Locks")
         source = "".join(path.read_text() for path in (SITES / self.site, *SITES.glob(self.site + "/**/*")) if path.is_file())
         unused = [setting for setting in settings if setting not in source]
         assert not unused, f"{self.site} lacks settings that {PAGE.name} names: {unused}"
-        assert ("replayed" in row) == ("Replays" in source), f"{PAGE.name} must say whether {self.title} is replayed"
+        assert ("replayed" in section.text) == ("Replays" in source), f"{PAGE.name} must say whether {self.title} is replayed"
 
     def environment(self):
         return [f"DATABASE={self.name}", f"NODE_PATH={PACKAGES}/node_modules", f"UNPACKED={PACKAGES}/debian/usr/share",
@@ -56,4 +59,4 @@ LIBRARIES = {library.name: library for library in [
     Library("keyv", "Keyv", "keyv.js", ("delete", "overwrite")),
     Library("next", "Next.js", "next", ("tags",), ("path",), hides_errors=True, loses_tags=True),
 ]}
-assert PAGE.read_text().count("\n| **") == len(LIBRARIES), f"a row of {PAGE.name} has no site"
+assert set(SECTIONS) == {library.title for library in LIBRARIES.values()}, f"a library of {PAGE.name} has no site"

@@ -1,4 +1,4 @@
-"""What the readers of each library must see in three regions and on a leaf, with only the options and the ACL of that library's row."""
+"""What the readers of each library must see in three regions and on a leaf, with only the options and the ACL that the manual gives it."""
 import concurrent.futures
 import itertools
 import time

@@ -1,4 +1,4 @@
-"""Checks the manual's rows by counting calls in a window that does not end. Also measures its figures, which are printed and not judged."""
+"""Checks the manual's claims by counting calls in a window that does not end. Also measures its figures, which are printed and not judged."""
 import collections
 import random
 import statistics
@@ -56,7 +56,7 @@ def check_decided(store):
     counts = store.each(lambda callers: sum(at_once(lambda caller: admitted([caller] * (LIMIT // 2), "at_once"), callers)))
     expect("decided, at once", counts, lambda limiter, n: n == LIMIT if limiter.is_atomic else n >= LIMIT)
     merged = [key for key in client.ask("KEYS", "*") if not key.startswith(tuple(limiter.prefix for limiter in LIMITERS))]
-    assert not merged, f"no row has the prefix of {merged}"
+    assert not merged, f"no limiter has the prefix of {merged}"
     return {name: f"{counts[name]} for a limit of {LIMIT}, {times[name]}" for name in times}
 
 
@@ -93,4 +93,4 @@ def run(limiters, on_redis):
     with stores.anneal(limiters, "--voter", "yes", "--decided-keys", " ".join({limiter.prefix for limiter in limiters})) as cluster:
         decided = check_decided(cluster)
     lines = [f"  {name:17}{''.join(f'{ratio[name]:31}' for ratio in ratios)}decided: {decided[name]}" for name in cluster.callers]
-    return "\n".join(["each does what its row says. Calls admitted by anneal/Redis:", *lines])
+    return "\n".join(["each does what the manual says. Calls admitted by anneal/Redis:", *lines])

@@ -2,23 +2,24 @@
 import dataclasses
 import pathlib
 
+import pages
 from pages import ROOT
 
 PAGE, CALLERS = ROOT / "net/docs/rate-limits.md", pathlib.Path(__file__).resolve().parent / "callers"
+SECTIONS = pages.libraries(PAGE)
 INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["ruby"], ".php": ["php", "-ddisplay_errors=stderr"]}
 
 
 @dataclasses.dataclass
 class Limiter:
     name: str
-    title: str  # of its row
+    title: str  # of its section
     program: str
 
     def __post_init__(self):
-        row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| {self.title} |"))
-        _, holds, _, _, prefix, decided = row.strip("| ").split(" | ")
-        self.holds, self.prefix = {"yes": True, "**no**": False}[holds], prefix.strip("`")
-        self.is_atomic = "races" not in decided
+        section = SECTIONS[self.title]
+        self.holds, self.prefix = {"yes": True, "**no**": False}[section.item("Holds")], section.code("Prefix")[0]
+        self.is_atomic = {"exact": True, "races": False}[section.item("Decided")]
         program = CALLERS / self.program
         self.command = [*INTERPRETERS[program.suffix], program, self.name]
 
@@ -29,11 +30,11 @@ LIMITERS = [
     Limiter("rack_attack", "Rack::Attack 6.6", "rack_attack.rb"),
     Limiter("laravel", "Laravel 8, `RateLimiter`", "laravel.php"),
     Limiter("laravel_throttle", "Laravel 8, `Redis::throttle`", "laravel.php"),
-    Limiter("limits_fixed", "limits 2.8, fixed window", "python_limits.py"),
-    Limiter("limits_moving", "limits 2.8, moving window", "python_limits.py"),
+    Limiter("limits_fixed", "limits 2.8, fixed or moving window", "python_limits.py"),
+    Limiter("limits_moving", "limits 2.8, fixed or moving window", "python_limits.py"),
     Limiter("django", "Django REST framework 3.14", "django_throttle.py"),
-    Limiter("symfony_window", "Symfony 5.4, fixed window", "symfony.php"),
-    Limiter("symfony_bucket", "Symfony 5.4, token bucket", "symfony.php"),
+    Limiter("symfony_window", "Symfony 5.4, fixed window or token bucket", "symfony.php"),
+    Limiter("symfony_bucket", "Symfony 5.4, fixed window or token bucket", "symfony.php"),
     Limiter("gcra", "redis-gcra 0.3", "node.js"),
 ]
-assert PAGE.read_text().count("\n| ") == 1 + len(LIMITERS), f"a row of {PAGE.name} has no caller"
+assert set(SECTIONS) == {limiter.title for limiter in LIMITERS}, f"a limiter of {PAGE.name} has no caller"

@@ -1,17 +1,18 @@
 """The session libraries. Their options, ACLs and settings are read from the manual, so the manual is what is tested."""
 import dataclasses
 import pathlib
-import re
 
+import pages
 from pages import ROOT
 
 PAGE, SITES = ROOT / "net/docs/sessions.md", pathlib.Path(__file__).resolve().parent / "sites"
+SECTIONS = pages.libraries(PAGE)
 
 
 @dataclasses.dataclass
 class Library:
     name: str
-    title: str  # of its row
+    title: str  # of its section
     site: str
     refreshed_by: str = "/"  # the request that extends a session
     has_lock: bool = False  # that holds across regions
@@ -22,14 +23,13 @@ class Library:
     is_proxy: bool = False  # it keeps its ids, and deletes a session that it does not find
 
     def __post_init__(self):
-        row, = (line for line in PAGE.read_text().splitlines() if line.startswith(f"| **{self.title}**"))
-        cells = [re.findall("`(.+?)`", cell.replace(r"\|", "|")) for cell in row.split(" | ")]
-        _, self.options, (self.acl,), self.settings = cells
+        section = SECTIONS[self.title]
+        self.options, (self.acl,), self.settings = section.options, section.code("ACL"), section.code("Settings")
         self.ini = self.settings if self.site == "phpredis.php" else []
         source = (SITES / self.site).read_text()
         unused = [setting for setting in self.settings if setting not in source and setting not in self.ini]
         assert not unused, f"{self.site} lacks settings that {PAGE.name} names: {unused}"
-        assert ("replayed" in row) == ("import replay" in source), f"{PAGE.name} must say whether {self.title} is replayed"
+        assert ("replayed" in section.text) == ("import replay" in source), f"{PAGE.name} must say whether {self.title} is replayed"
 
     def command(self, port, ca_file):
         site = SITES / self.site
@@ -51,7 +51,7 @@ LIBRARIES = {library.name: library for library in [
     Library("aspnet", "ASP.NET Core", "aspnet.py"),
     Library("oauth2_proxy", "oauth2-proxy", "oauth2_proxy.py", refreshed_by="/cart?ms=0", has_guests=False, is_proxy=True),
 ]}
-assert PAGE.read_text().count("\n| **") == len(LIBRARIES), f"a row of {PAGE.name} has no site"
+assert set(SECTIONS) == {library.title for library in LIBRARIES.values()}, f"a library of {PAGE.name} has no site"
 
 
 def options(libraries):

@@ -1,4 +1,4 @@
-"""What a user of each library must see in three regions, on a cluster with only the options and the ACL of that library's row."""
+"""What a user of each library must see in three regions, on a cluster with only the options and the ACL that the manual gives it."""
 import concurrent.futures
 import contextlib
 import itertools
