@@ -4,7 +4,7 @@
  *   piece    (shard + 1, piece), link:4      a part of an image that is too large for one record. The last piece is (shard + 1, answer), link:4.
  *                                            The link is the CRC-32C of the piece before, and 0 in the first one. It shows whether one is missing
  *   deltas   0 (shard + 1, delta)* 0         this node's own writes to some shards
- *   values   0 0 (shard + 1, hash, held)* 0  fetched values of ghosts (shard_write_held), in a record for deltas; from format level 3 on
+ *   values   0 0 (shard + 1, hash, held)* 0  fetched values of ghosts (shard_write_held), in a record for deltas
  *
  * All are messages of wire.h. They are merged into the shards, so they may be applied in any order and more than
  * once. A delta whose predecessor is missing is left out and counted. So is one with a patch whose base is neither in the

@@ -35,7 +35,7 @@
 
 enum fetch_state { FETCH_WANTED, FETCH_ASKED, FETCH_VAIN, FETCH_LOST };
 
-/* REMOVED: the member has replaced a part of the key, and that write is on its way. UNTOLD: it has answered by FETCHED. */
+/* REMOVED: the member has replaced a part of the key, and that write is on its way. */
 enum reply { REPLY_NONE, REPLY_LACKS, REPLY_REMOVED, REPLY_NOT_ASKED };
 
 struct asked {

@@ -129,7 +129,7 @@ void echo_read(struct gossip *g, struct wire_reader *r, struct member *from) {
     struct stamp s;
     uint64_t arrival_us = wire_read_u64(r), busy = wire_read_u64(r);
     read_stamp(r, &s);
-    uint64_t waited_us = r->at < r->end ? wire_read_u64(r) : 0;
+    uint64_t waited_us = wire_read_u64(r);
     if (arrival_us > TIME_MAX || waited_us > TIME_MAX || s.sent_us > TIME_MAX || s.held_us > s.sent_us) r->bad = true;
     int64_t sent_us = (int64_t)s.sent_us;
     if (r->bad || !f || s.flow != f->id || sent_us < f->echoed_us || sent_us > f->probed_us) return;

@@ -125,7 +125,7 @@ void relay_write_unreached(struct gossip *g, struct wire_writer *w) {
 }
 
 void relay_read_unreached(struct wire_reader *r, struct member *from) {
-    struct bytes names = r->at < r->end ? wire_read_bytes(r) : (struct bytes){0};
+    struct bytes names = wire_read_bytes(r);
     if (names.len > REGIONS_MAX * GOSSIP_REGION_MAX || (names.len && names.data[names.len - 1])) r->bad = true;
     if (r->bad) return;
     buf_set(&from->unreached, names);

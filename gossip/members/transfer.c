@@ -493,7 +493,7 @@ bool transfer_urgent(struct gossip *g, struct bytes frame) {
     if (groups_suspect(g, sender)) return false;
     if (message_open(g, &m, part.bytes, sender) != STATUS_OK) return false;
     bool urgent = m.kind < MESSAGE_KINDS && g->kinds[m.kind].flags & KIND_URGENT;
-    bool taken = urgent && !is_stranger(&m) && m.from->owns_address; /* else it may move in: that hangs up */
+    bool taken = urgent && !is_stranger(&m) && m.from->process.is_known && m.from->owns_address; /* else it may move in: that hangs up */
     if (taken) {
         count_frame(g, frame);
         hear(g, m.from, &part);

@@ -25,7 +25,7 @@ struct inquiry *gossip_inquire(struct gossip *g, struct bytes question) {
     pthread_mutex_lock(&g->lock);
     for (uint32_t i = 0; i < g->member_count && !atomic_load(&g->paused); i++) {
         struct member *m = g->members[i];
-        if (!member_is_reached(g, m) || !posts_concern(g, m) || !*m->process.version) continue;
+        if (!member_is_reached(g, m) || !posts_concern(g, m)) continue;
         members[count++] = m;
         node_list_add(&q->awaited, m->id.node);
     }

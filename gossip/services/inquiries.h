@@ -1,6 +1,5 @@
 /* An **inquiry** puts an operator's question, such as ANNEAL KEY, to all reachable nodes. Gossip does not read questions or answers: see
- * gossip_config.answer. Nodes that tell no version are not asked, since they would count the message as malformed.
- * Any thread, with no shard locked. */
+ * gossip_config.answer. Any thread, with no shard locked. */
 #ifndef ANNEAL_GOSSIP_SERVICES_INQUIRIES_H
 #define ANNEAL_GOSSIP_SERVICES_INQUIRIES_H
 

@@ -249,7 +249,7 @@ void fill_soon(struct gossip *g); /* starts the next pass without a pause */
 bool fill_has_room(const struct gossip *g);
 bool fill_lacks_persistent(struct gossip *g); /* keys without a TTL are yet to be fetched. It visits all ghosts */
 
-/* fetched_log.c. Call it after a HELD or FETCHED may have given back any value, and before the next delta is read. `is_mail`: a script is
+/* fetched_log.c. Call it after a HELD may have given back any value, and before the next delta is read. `is_mail`: a script is
  * yet to read the message. No shard may be locked. */
 void fetched_log(struct gossip *g, struct bytes message, bool is_mail);
 

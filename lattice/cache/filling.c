@@ -9,7 +9,7 @@
 #define AHEAD_MS_MOST 600000
 #define KEPT_MS 60000
 
-/* A filling expiry has the last clock of a millisecond, which own writes avoid (filling_avoid). An older release may write it after 65,535
+/* A filling expiry has the last clock of a millisecond, which own writes avoid (filling_avoid). Stored data may have it after 65,535
  * others in that millisecond. So its time is on a grid, too, and it only counts if that is near. */
 static bool has_last_clock(uint64_t clock) { return !marks_of(clock) && (clock & UINT16_MAX) == UINT16_MAX; }
 

@@ -14,7 +14,7 @@
  *
  *   use := hash:8 count:1 [age:8 0:1]
  *
- * Without an age, the use has just happened. Nodes of 0.3.0 take an age for the hash of an unknown key.
+ * Without an age, the use has just happened.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_EVICTION_USES_H

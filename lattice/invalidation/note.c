@@ -142,8 +142,7 @@ void note_arrives(struct shard *shard, struct bytes text) {
 #define WRITER_BYTES 4u
 #define NAME_BYTES (8 + WRITER_BYTES)
 
-/* The name of the note of what clients see, and the clock that it gets. The clock makes older versions, which know no notes, never take the note for
- * the key's newest type. */
+/* The name of the note of what clients see, and the clock that it gets. By that clock, the note is never the key's newest element. */
 struct note_name {
     uint64_t clock;
     size_t len;

@@ -1,7 +1,7 @@
 /* Notes: what clients say of a value, besides the value. These are the flags and the cas value of a memcached client, its tags, and that it is stale.
  *
  * A note is an element of its own at the key (KIND_NOTE). Keys without notes do not change. A note is no part of the value: it gives the key no type,
- * and a key that has nothing else does not exist. Nodes of an older version keep notes and pass them on.
+ * and a key that has nothing else does not exist.
  *
  *   name  := clock (8) | bits of the writer's id (4) | tags (8)      of the write to which it belongs; a hash of its tags, if it has some
  *   value := field*        field := number (1) | length (2) | bytes        a node skips fields that it does not know

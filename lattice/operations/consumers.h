@@ -1,8 +1,8 @@
 /* The two times of a consumer of a stream: when it last asked for entries (seen), and when it last got a pending one (active).
  *
- * The consumer's element has only the first (lattice/values/group.h), and 0.2.0 reads no longer value. While the times differ, a second
- * element has both. It belongs to a group with the inverted hash, which has no position, so no release shows it. It counts only while its
- * seen time is that of the consumer: a node of 0.2.0 that delivers an entry outdates it.
+ * The consumer's element has only the first (lattice/values/group.h). While the times differ, a second
+ * element has both. It belongs to a group with the inverted hash, which has no position, so no command shows it. It counts only while its
+ * seen time is that of the consumer.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_OPERATIONS_CONSUMERS_H

@@ -111,8 +111,7 @@ enum status shard_write_answer(struct shard *shard, struct wire_writer *writer, 
 /* Applies an answer, or changes nothing. `asked` is the summary that this node sent; empty when an image is read from a
  * disk or an object store.
  * STATUS_ERR_GAP: it has a step that the history lacks (values/past.h).
- * STATUS_ERR_STALE: the sender lacks a step that is forgotten, or, below format level 3 (resets.h), has increments whose reset all members
- * had applied and have forgotten. It must resync. This is not checked for images. */
+ * STATUS_ERR_STALE: the sender lacks a step that is forgotten. It must resync. This is not checked for images. */
 enum status shard_read_answer(struct shard *shard, struct wire_reader *reader, const struct shard_summary *asked,
                               int64_t now_ms) MUST_CHECK;
 

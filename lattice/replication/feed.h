@@ -27,12 +27,11 @@ enum feed_reader { FEED_PEERS, FEED_DISK, FEED_STORE, FEED_READERS };
  * writer->body_bytes_max.
  * STATUS_ERR_NOT_FOUND: there are no new writes. */
 enum status feed_read(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *writer) MUST_CHECK;
-/* feed_read for a delta that is tied to the next one in its message (ties.h). Its number is a uint 32 of msgpack, which no shard needs.
- * Earlier releases read that as any other number. */
+/* feed_read for a delta that is tied to the next one in its message (ties.h). Its number is a uint 32 of msgpack, which no shard needs. */
 enum status feed_read_tied(struct shard *shard, enum feed_reader reader, uint64_t *position, struct wire_writer *writer) MUST_CHECK;
 #define FEED_TIED_TAG 0xceU
 static inline bool feed_is_tied(const uint8_t *number) { return *number == FEED_TIED_TAG; }
-/* Peers apply the next delta only after all writes that the shard has now. From format level 3 on (resets.h). */
+/* Peers apply the next delta only after all writes that the shard has now. See resets.h. */
 void feed_follow_all(struct shard *shard);
 
 bool feed_reaches(const struct shard *shard, uint64_t position); /* false: feed_read would find a gap */

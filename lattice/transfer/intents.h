@@ -1,7 +1,7 @@
 /* A copy in slices removes the old value of its target first. So it writes an **intent** before that, by which it can be redone if its node
  * fails (net/routing/cross_group/redo.h).
  *
- * An intent is a field of a hidden hash, so logs, checkpoints, peers and the store have it, and older releases only carry it along. The
+ * An intent is a field of a hidden hash, so logs, checkpoints, peers and the store have it. The
  * hash is in the source's shard, where the intent cannot overtake its writer's writes to the source.
  *
  *   field := node incarnation moves source target        value := clock        packed as core/pack.h says

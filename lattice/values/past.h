@@ -73,7 +73,7 @@ enum past_relation { PAST_MERGED, PAST_REPLACED, PAST_MALFORMED, PAST_FORKED_AHE
 /* Merges a history. FORKED_BEHIND: the histories conflict, and this node's loses. */
 enum past_relation past_read(struct replicas *replicas, struct bytes history);
 
-/* The history is stored at the end of the member table, where older releases do not look. Nothing is appended while it is empty. */
+/* The history is stored at the end of the member table. Nothing is appended while it is empty. */
 void past_append(const struct replicas *replicas, struct buf *table);
 void past_read_appended(struct replicas *replicas, struct bytes table);
 

@@ -100,7 +100,7 @@ static bool is_starting(const struct route_link *l) {
     const struct host *h = l->host;
     int64_t most_us = (config_integer(h->config, OPTION_NEW_CLUSTER_MS) + 1000) * MS;
     return !l->heard_us || atomic_load(&h->loading) ||
-           (!voter_table_lineage(host_consensus(h)->voter_table).id && node_now(h->node).mono_us - h->started.mono_us < most_us);
+           (!h->has_own_data && !atomic_load(&h->router->decided.is_known) && node_now(h->node).mono_us - h->started.mono_us < most_us);
 }
 
 /* The leader reports changes of all keys. */

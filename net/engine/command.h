@@ -1,7 +1,7 @@
 /* The commands that clients can use, and how they are run, alone or in a group.
  *
  * Each file of commands ends with a table. A row describes a command: its name, its function (the handler), its arguments, its keys and
- * a line of help. Arity errors, HELP, COMMAND, commands.md, the locks and all that the gate does (gate.h) follow from it. ../tables.c lists all tables.
+ * a line of help. Arity errors, HELP, COMMAND, commands.md, the locks and all that the gate does (gate.h) follow from it. commands/tables.c lists all tables.
  * Other code asks the row, and never compares a command's name. `make lint` checks that.
  *
  * A subcommand has a row of its own, named "client|list". The row "client" has the flag COMMAND_FAMILY. If it has a handler, that one runs

@@ -47,8 +47,7 @@ bool held_messages_step(struct held_messages *m); /* true: messages wait, so cal
 void held_messages_note_reached(struct held_messages *m, uint64_t await_id);
 void held_messages_note_early(struct held_messages *m); /* messages are about to be delivered without their writes */
 
-/* Lets clients read their own writes, and those that messages have announced, when a route begins or turns to another node. From format
- * level 3 on.
+/* Lets clients read their own writes, and those that messages have announced, when a route begins or turns to another node.
  *
  * The node keeps the newest token of each process whose writes its clients know of. A new stream sends those of its group as AWAIT, right
  * behind HELLO. The serving node (serving.c) answers WELCOME when it has their writes, or cannot get them any more.

@@ -141,7 +141,7 @@ static void take_greeting(struct upstream *u, struct unpacker *frame) {
 
 void dialled_note_pong(struct dialled *d, int64_t trip_us, struct unpacker *rest) {
     d->trips_us[d->pongs++ % DIALLED_TRIPS] = trip_us;
-    d->leaves = unpack_more(rest) ? link_number(rest) : -1;
+    d->leaves = link_number(rest);
 }
 
 static void take_pong(struct upstream *u, struct unpacker *frame) {

@@ -328,7 +328,7 @@ void rights_put_databases(const struct rights *r, struct buf *out) {
     if (out->len == before) buf_put_str(out, "resetdbs");
 }
 
-/* "alldbs" is left out, since release 0.2.0 cannot read it. */
+/* "alldbs" is left out, since it is the default. */
 void rights_put(const struct rights *r, struct buf *out) {
     rights_put_keys(r, out);
     if (r->keys.all || r->keys.count) buf_put_byte(out, ' ');

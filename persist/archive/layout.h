@@ -50,7 +50,7 @@ struct segment_head {
         struct vclock applied;
     } *images;             /* owned */
     struct bytes members;  /* the table of cluster members, or empty; points into the text that was read */
-    uint64_t series;       /* number + 1 of the first segment of its series (series.h); 0: it is in none. From format level 2 on */
+    uint64_t series;       /* number + 1 of the first segment of its series (series.h); 0: it is in none */
 };
 void segment_head_write(const struct segment_head *head, const struct replicas *replicas, struct buf *out);
 /* ERR_MALFORMED if the bytes make no sense. Call segment_head_fini only after OK. */
@@ -87,7 +87,7 @@ struct manifest {
     uint32_t floor_count;
     struct manifest_mark *floors; /* owned. For each stream, the first segment that a restore from this manifest needs */
 };
-/* The floors are the head of the manifest's object, which releases before 0.5.0 leave empty and ignore. An invalid head gives none. */
+/* The floors are the head of the manifest's object, which is empty in stores from before 0.5.0. An invalid head gives none. */
 void manifest_write_floors(const struct manifest *m, const struct replicas *replicas, struct buf *out);
 void manifest_read_floors(struct bytes head, struct replicas *replicas, struct manifest *m);
 void manifest_write(const struct manifest *m, const struct replicas *replicas, struct buf *out);

@@ -6,7 +6,7 @@
  *   IMAGE     all keys (persist/replay.h), which replace the existing ones
  *   RULE      number rule                which keys are decided from now on (net/routing/locating/rule.h). The numbers count from 1
  *   OUTCOME   origin reply               a reply for a client of the process `origin` (net/routing/forwarding/protocol.h)
- *   OUTCOME   0 classes item*            keyspace events (net/decided/leadership.c), from format level 3 on */
+ *   OUTCOME   0 classes item*            keyspace events (net/decided/leadership.c) */
 #ifndef ANNEAL_PERSIST_DECIDED_BATCH_H
 #define ANNEAL_PERSIST_DECIDED_BATCH_H
 

@@ -30,7 +30,7 @@
 #include "persist/disk/disk.h"
 
 #define JOURNAL_HEADER_BYTES 16u
-#define JOURNAL_MARKER_KIND 5U /* RECORD_END, which older releases ignore in a log */
+#define JOURNAL_MARKER_KIND 5U /* RECORD_END, which has no other meaning in a log */
 #define JOURNAL_PAYLOAD_BYTES_MAX ((size_t)1 << 31)
 
 struct journal;

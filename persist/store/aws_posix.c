@@ -131,7 +131,7 @@ static struct aws_variant variant_of(const struct profile *p, const char *servic
                                 .dual_stack = bytes_is(either(variable("AWS_USE_DUALSTACK_ENDPOINT"), in_profile), "true")};
 }
 
-/* Warns if the FIPS setting has no effect. The SDKs refuse that, but nodes of 0.2.0 accepted it. */
+/* Warns if the FIPS setting has no effect. */
 static void warn_unless_fips(const char *service, struct bytes endpoint, struct bytes region) {
     if (endpoint.len ? text_has(endpoint, "-fips") : aws_partition_has_fips(region)) return;
     log_line(LOG_WARNING, "object store: AWS_USE_FIPS_ENDPOINT or use_fips_endpoint has no effect on %s, since %s", service,

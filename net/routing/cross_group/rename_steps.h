@@ -1,5 +1,5 @@
-/* The requests that make up a RENAME or COPY across groups (cross_rename.h). They are commands without a name, so only nodes can send them,
- * from format level 3 on. The client's node has checked the user's rights.
+/* The requests that make up a RENAME or COPY across groups (cross_rename.h). They are commands without a name, so only nodes can send them.
+ * The client's node has checked the user's rights.
  *
  *   READ    key database flags patience-ms           reserves the source; replies with records (key_transfer.h) and a byte: 1 if more follow
  *   WRITE   key database flags patience-ms records   reserves the target; writes it once it has all records (key_transfer.h)
