@@ -136,7 +136,7 @@ static uint64_t epoch_of(struct slot_map *map) { return map ? slot_map_holders(m
 
 static bool slots_move(const struct rule_participant *p) {
     struct slot_map *map = host_slot_map(p->host);
-    return map && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
+    return map && p->a.rule && (slot_map_is_unsettled(map, INT64_MAX - 1) || epoch_of(map) != p->a.epoch);
 }
 
 static void begin_attempt(struct rule_participant *p, const struct transfer_request *t) {
@@ -155,7 +155,7 @@ static void begin_attempt(struct rule_participant *p, const struct transfer_requ
 static enum rule_status join(struct rule_participant *p, const struct transfer_request *t) {
     struct attempt *a = &p->a;
     struct slot_map *map = host_slot_map(p->host);
-    if (atomic_load(&p->host->loading) || (t->number && map && !slot_map_is_published(map))) return RULE_PENDING;
+    if (atomic_load(&p->host->loading) || (map && !slot_map_is_published(map))) return RULE_PENDING;
     if (!a->rule) begin_attempt(p, t);
     enum rule_status status = rule_phase(a->rule) == RULE_COPYING ? walk(p, &a->pins, RULE_MEASURE, true) : RULE_DONE;
     if (status != RULE_DONE) return status;
