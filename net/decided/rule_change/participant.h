@@ -11,7 +11,7 @@
 #include "net/routing/transfer/requests.h"
 
 enum rule_request {
-    /* text: lineage, and the rule to work by; number: 1 if all groups take part. Answers with the keys in memory that will leave, and
+    /* text: lineage, and the rule to work by; number: 1. Answers with the keys in memory that will leave, and
      * with the node's maxmemory and slots. */
     RULE_JOIN,
     RULE_FENCE, /* number: of a logged rule, or 0. Waits until all commands follow it. The token covers the writes before that */

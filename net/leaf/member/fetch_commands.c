@@ -165,7 +165,7 @@ static bool track(const struct reading *r) {
     const struct session *s = r->call->session;
     const struct remote_request *remote = session_remote(s);
     if (copy_id(r->place.ref.hash) != r->question.id) return false;
-    if (remote && (remote->hops || !s->report || !downstream_copies_add(remote_downstream(s), r->question.id))) return false;
+    if (remote && (remote->hops || !downstream_copies_add(remote_downstream(s), r->question.id))) return false;
     copy_index_follow(host_copy_index(s->host), r->place.shard);
     return r->call->database == session_database(s);
 }

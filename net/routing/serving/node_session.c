@@ -130,7 +130,7 @@ static struct bytes pack_reply(const struct node_session *v, struct bytes reply,
     at = pack_text_at(at, buf_bytes(&r->posts));
     at = pack_text_at(at, buf_bytes(&r->reads));
     pack_at_end(packed, pack_number_at(at, r->lasts_ms));
-    if (s->report) report_pack(s->report, packed);
+    report_pack(s->report, packed);
     return bytes_of(packed->data + start, packed->len - start);
 }
 
