@@ -1,6 +1,6 @@
 # Builds the server. make help lists the common targets, and make help-all the others.
 MAKEFLAGS += --no-builtin-rules
-# test/deps/gcc.sh puts GCC 16 there if the system's compiler is older.
+# net/package/deps/gcc.sh puts GCC 16 there if the system's compiler is older.
 OWN_GCC := build/gcc
 ifeq ($(origin CC),default)
 CC       = $(or $(realpath $(OWN_GCC)/bin/gcc),cc)
@@ -17,7 +17,7 @@ endif
 OPT     ?= -O2 -g1
 SAN     ?=
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror$(if $(QUICK_BUILD),=implicit-function-declaration)
-# Debian packages to build and run the server; test/deps/headers.sh and parsers.sh add to them. Of "a,b" the first that Debian has is taken.
+# Debian packages to build and run the server; net/package/deps/headers.sh and parsers.sh add to them. Of "a,b" the first that Debian has is taken.
 SERVER_PACKAGES := gcc make xz-utils pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
             libssl3t64,libssl3 libcurl4t64,libcurl4 libmicrohttpd12t64,libmicrohttpd12 libjemalloc2
 VERSION := $(shell sed -n 's/^.define ANNEAL_VERSION "\(.*\)"/\1/p' core/version.h)
@@ -33,7 +33,7 @@ SANFLAGS := -fsanitize=$(SAN) -fno-sanitize-recover=all -fno-omit-frame-pointer 
 endif
 IS_CHECKED := $(filter -DLOCKS_CHECKED,$(SANFLAGS) $(CPPFLAGS) $(OPT))
 
-# Libraries are found by pkg-config, also those that test/deps/headers.sh has unpacked. They are looked for when a recipe needs them.
+# Libraries are found by pkg-config, also those that net/package/deps/headers.sh has unpacked. They are looked for when a recipe needs them.
 HEADERS := build/headers
 PKG_CONFIG = PKG_CONFIG_PATH="$${PKG_CONFIG_PATH:+$$PKG_CONFIG_PATH:}$(HEADERS)/pkgconfig" pkg-config
 libs     = $(shell $(PKG_CONFIG) --libs $(1) 2>/dev/null)
@@ -136,8 +136,8 @@ help-all: ## list all targets in groups, with their variables
 programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the tuned server and the inspector, and install no packages (the default); NNG=prefix
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
-provide = mkdir -p build && sh test/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh test/deps/headers.sh $(HEADERS) && sh test/deps/nng.sh $(NNG) && \
-    { $(call is_recent,$(CC)) || sh test/deps/gcc.sh $(OWN_GCC); } && sh test/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
+provide = mkdir -p build && sh net/package/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh net/package/deps/headers.sh $(HEADERS) && sh net/package/deps/nng.sh $(NNG) && \
+    { $(call is_recent,$(CC)) || sh net/package/deps/gcc.sh $(OWN_GCC); } && sh net/package/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
 
 program-deps: # only what the server and the inspector need, and MORE_PACKAGES
 	@$(call provide,$(MORE_PACKAGES))
@@ -149,7 +149,7 @@ run: program-deps ## run three nodes on this machine until Ctrl-C, with their da
 	@SERVER=$(BUILD)/anneal-server sh test/demo/run.sh
 
 demo: program-deps ## show how a cluster gets through a partition, kill -9 and the loss of all disks
-	@sh test/deps/packages.sh python3
+	@sh net/package/deps/packages.sh python3
 	@sh test/build.sh -j$(JOBS) $(BUILD)/anneal-server
 	@$(PYTHON) test/demo/cluster.py demo
 

@@ -46,7 +46,7 @@ lint: deps ## includes between folders, texts of planted faults, paths in commen
 	@$(PYTHON) -B test/lint/run.py $(if $(QUICK),--quick) $(if $(DEEP),--deep) -- -std=gnu23 -I. $(PKG_CFLAGS) $(NNG_CFLAGS)
 
 lint-workflow: ## the GitHub workflow, by actionlint, which micromamba installs from conda-forge
-	@sh test/deps/conda.sh build/conda/actionlint actionlint || { [ $$? = 77 ] && echo "1 skipped: actionlint needs micromamba"; exit; }; \
+	@sh net/package/deps/conda.sh build/conda/actionlint actionlint || { [ $$? = 77 ] && echo "1 skipped: actionlint needs micromamba"; exit; }; \
 	    build/conda/actionlint/bin/actionlint
 
 format: ## lay the C files out by .clang-format, except those of test/lint/older.txt
@@ -120,16 +120,16 @@ stress: deps ## real nodes killed, stopped and partitioned under load, and a jud
 
 applications: session-deps cache-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions,caches
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
-	@sh test/deps/packages.sh $(APPLICATION_PACKAGES)
-	@sh test/deps/conda.sh build/conda/redis-py 'redis-py>=7.4' || [ $$? = 77 ]
+	@sh net/package/deps/packages.sh $(APPLICATION_PACKAGES)
+	@sh net/package/deps/conda.sh build/conda/redis-py 'redis-py>=7.4' || [ $$? = 77 ]
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/applications/run.py $(subst $(comma), ,$(ONLY))
 
 session-deps: deps
-	@sh test/deps/packages.sh $(SESSION_PACKAGES)
+	@sh net/package/deps/packages.sh $(SESSION_PACKAGES)
 	@sh test/deps/node.sh test/applications build/applications
 
 cache-deps: session-deps
-	@sh test/deps/packages.sh $(CACHE_PACKAGES)
+	@sh net/package/deps/packages.sh $(CACHE_PACKAGES)
 	@sh test/deps/caches.sh build/caches
 
 differential: all ## compare the replies to random commands with those of Redis and Valkey, on each kind of node; N=1000000 NEWER=300000 EVICTED=100000 SSD=100000 DECIDED=100000 GROUPS=100000 LEAF=100000 USERS=10000 IMPORT=40000 SEED=...
@@ -156,11 +156,11 @@ test-races: deps ## unit and integration tests while threads pause at random, so
 
 test-stores: deps ## the object store against SeaweedFS, which micromamba installs from conda-forge
 	@$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server $(STORE_CLIENT)
-	@sh test/deps/conda.sh build/conda/seaweedfs seaweedfs || { [ $$? = 77 ] && echo "1 skipped: SeaweedFS is not tested without micromamba"; exit; }; \
+	@sh net/package/deps/conda.sh build/conda/seaweedfs seaweedfs || { [ $$? = 77 ] && echo "1 skipped: SeaweedFS is not tested without micromamba"; exit; }; \
 	    $(PYTEST) -m seaweedfs test/integration
 
 test-page: deps ## the dashboard in Chromium, which is installed for that (300 MB); pictures in build/page
-	@sh test/deps/packages.sh chromium chromium-driver fonts-dejavu-core
+	@sh net/package/deps/packages.sh chromium chromium-driver fonts-dejavu-core
 	@$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server
 	@BUILD=$(BUILD) $(PYTHON) -B -m pytest -q -rs -p no:cacheprovider test/page
 
@@ -170,11 +170,11 @@ test-manual: deps ## the commands that the pages of net/docs show
 
 ##@ Tests of packages and platforms
 test-deb: deps deb ## the Debian package: lintian, its service file, its options and manual pages
-	@sh test/deps/packages.sh lintian man-db
+	@sh net/package/deps/packages.sh lintian man-db
 	@$(PYTEST) test/package/test_deb.py
 
 test-package: deps deb ## the package and make run in bare Debian 12 and 13, as root: some minutes
-	@sh test/deps/packages.sh debootstrap debian-archive-keyring git
+	@sh net/package/deps/packages.sh debootstrap debian-archive-keyring git
 	@$(PYTEST) -s test/package/test_installed.py test/package/test_from_source.py
 
 test-kubernetes: deps ## the Helm chart against a real API server, and nodes with the arguments that it renders
@@ -203,7 +203,7 @@ fuzz-save: fuzz-build ## minimise the inputs that make fuzz has found into test/
 	@sh test/fuzz/save.sh $(FUZZ) $(or $(subst $(comma), ,$(ONLY)),$(FUZZ_TARGETS))
 
 fuzz-deps: deps
-	@sh test/deps/packages.sh $(FUZZ_CC) libclang-rt-22-dev
+	@sh net/package/deps/packages.sh $(FUZZ_CC) libclang-rt-22-dev
 
 fuzz-build: $(FUZZ_BINARIES)
 

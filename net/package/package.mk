@@ -11,7 +11,7 @@ install: programs $(BUILD)/anneal-sim $(BUILD)/anneal-maelstrom ## install the p
 # The package has a build of its own, with the hardening that is usual in Debian.
 DEB     := build/deb
 deb: program-deps ## build a Debian package into build/; one from Debian 12 installs on 13 too
-	@sh test/deps/packages.sh dpkg-dev
+	@sh net/package/deps/packages.sh dpkg-dev
 	@$(MAKE) --no-print-directory -j$(JOBS) BUILD=$(DEB) SAN= OPT="-O2 -fstack-protector-strong -fstack-clash-protection" \
 	    CPPFLAGS=-D_FORTIFY_SOURCE=2 LINK=-Wl,-z,relro,-z,now,--as-needed programs $(DEB)/describe
 	@BUILD=$(DEB) OUT=build VERSION=$(VERSION) NNG=$(NNG) HEADERS=$(HEADERS) sh net/package/debian/build.sh

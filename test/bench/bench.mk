@@ -6,7 +6,7 @@ bench: bench-deps $(BUILD)/anneal-server $(BUILD)/test/bench/seen $(BUILD)/test/
 	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) PEERS=$(PEERS) BESIDE=$(BESIDE) RATE=$(RATE) TIME=$(TIME) NODES=$(NODES) INSTRUCTIONS=$(INSTRUCTIONS) $(PYTHON) -B test/bench/bench.py
 
 bench-instructions: $(BUILD)/anneal-server ## instructions of common commands, with and without an expiry; BESIDE=another anneal-server
-	@sh test/deps/packages.sh valgrind
+	@sh net/package/deps/packages.sh valgrind
 	@$(PYTHON) -B test/bench/instructions.py $< $(BESIDE)
 
 bench-ping: $(BUILD)/test/bench/ping ## CPU per PING of the front end and of redis-server
@@ -23,7 +23,7 @@ bench-watched: $(BUILD)/anneal-server ## what /metrics and the dashboard cost; u
 
 bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts, checkpoints and recoveries cost; ROUNDS=3 ONLY=store,always,restart,space,latency,history,peak,ssd,bulk
 	@ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/durable.py
-	@sh test/deps/conda.sh build/conda/seaweedfs seaweedfs || [ $$? = 77 ]
+	@sh net/package/deps/conda.sh build/conda/seaweedfs seaweedfs || [ $$? = 77 ]
 	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/recovery.py
 
 bench-moving: $(BUILD)/anneal-server ## how fast ANNEAL IMPORT loads a snapshot, beside a replica of Redis
@@ -52,7 +52,7 @@ bench-full: $(if $(BINARY),,$(BUILD)/anneal-server) ## hits, memory and speed of
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B test/bench/full.py $(TIME) $(if $(ONLY),--only $(ONLY)) $(if $(MB),--mb $(MB)) $(if $(SITUATIONS),--situations $(SITUATIONS)) $(FULL_ARGS)
 
 bench-ssd: $(if $(BINARY),,$(BUILD)/anneal-server) $(BUILD)/test/bench/cold ## values on an SSD: memory, restart, reads beside memcached's extstore, bytes written; ONLY=large,zipf,wear SIZE=10 (GB) ROUNDS=3 SSD_DIR=build BINARY=...
-	@sh test/deps/packages.sh memcached
+	@sh net/package/deps/packages.sh memcached
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/ssd.py $(BUILD)/test/bench/cold --dir $(or $(SSD_DIR),$(BUILD)) \
 	    $(if $(ONLY),--only $(ONLY)) $(if $(SIZE),--size $(SIZE)) $(if $(ROUNDS),--rounds $(ROUNDS))
 
@@ -95,7 +95,7 @@ bench-starts: $(BUILD)/anneal-server $(BUILD)/test/unit/sim_years ## what old re
 	@STARTS=$(or $(SIMULATED),10000) $(BUILD)/test/unit/sim_years
 
 bench-decided: $(BUILD)/anneal-server $(BUILD)/test/bench/writers ## writes of three voters beside Redis and etcd; the pause after a kill; ONLY=writes,kills ROUNDS=3 TIME=3
-	@sh test/deps/packages.sh redis-server etcd-server
+	@sh net/package/deps/packages.sh redis-server etcd-server
 	@ANNEAL_SERVER=$< ROUNDS=$(ROUNDS) ONLY=$(ONLY) TIME=$(TIME) $(PYTHON) -B test/bench/decided.py $(BUILD)/test/bench/writers
 
 bench-locks: $(BUILD)/anneal-server ## how long a lock takes with far voters; needs root; RATE=5000 MBIT=50 TIME=10
@@ -111,12 +111,12 @@ bench-store-costs: $(BUILD)/test/unit/persist_archive_idle ## requests of three 
 	@$< costs
 
 bench-deps: deps ## install the servers and tools that benchmarks need
-	@sh test/deps/packages.sh $(BENCH_PACKAGES)
-	@[ -x build/conda/valkey/bin/valkey-server ] || sh test/deps/conda.sh build/conda/valkey valkey-server || \
+	@sh net/package/deps/packages.sh $(BENCH_PACKAGES)
+	@[ -x build/conda/valkey/bin/valkey-server ] || sh net/package/deps/conda.sh build/conda/valkey valkey-server || \
 	    { echo "bench with Debian's Valkey, which is not the newest"; sh test/deps/valkey.sh build/valkey; }
 
 newest-redis:
-	@[ -x build/conda/redis/bin/redis-server ] || sh test/deps/conda.sh build/conda/redis redis-server || echo "bench with Debian's Redis, which is not the newest"
+	@[ -x build/conda/redis/bin/redis-server ] || sh net/package/deps/conda.sh build/conda/redis redis-server || echo "bench with Debian's Redis, which is not the newest"
 $(addprefix bench-,deps decided durable full groups moving pauses ping sessions tls wan): | newest-redis
 
 $(addprefix $(BUILD)/test/bench/,memory ranked repair timed): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(LATTICE))

@@ -2,14 +2,14 @@
 # arm64.sh SYSROOT: installs a cross compiler and qemu-user, and unpacks Debian's libraries for arm64 into SYSROOT.
 # The system's list of architectures stays as it is.
 set -eu
-here=$(dirname "$0")
+deps=$(dirname "$0")/../../net/package/deps
 # shellcheck source=/dev/null
-. "$here/apt.sh"
+. "$deps/apt.sh"
 
-if [ "$(dpkg --print-architecture)" != arm64 ]; then sh "$here/packages.sh" gcc-aarch64-linux-gnu libc6-dev-arm64-cross; fi
-sh "$here/packages.sh" qemu-user clang-22
-sh "$here/nng.sh" "$1/nng" arm64
-CC=aarch64-linux-gnu-gcc sh "$here/parsers.sh" "$1/headers" arm64
+if [ "$(dpkg --print-architecture)" != arm64 ]; then sh "$deps/packages.sh" gcc-aarch64-linux-gnu libc6-dev-arm64-cross; fi
+sh "$deps/packages.sh" qemu-user clang-22
+sh "$deps/nng.sh" "$1/nng" arm64
+CC=aarch64-linux-gnu-gcc sh "$deps/parsers.sh" "$1/headers" arm64
 [ -f "$1/done" ] && exit 0
 
 root=$(cd "$1" && pwd)

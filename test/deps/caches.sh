@@ -4,7 +4,7 @@
 set -eu
 here=$(dirname "$0")
 # shellcheck source=/dev/null
-. "$here/apt.sh"
+. "$here/../../net/package/deps/apt.sh"
 prefix=$1
 caches=$here/../applications/caches
 

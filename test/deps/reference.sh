@@ -2,15 +2,15 @@
 # reference.sh PREFIX: tests compare replies with those of Redis 7.0, and need a client that does not repeat commands by itself. Debian 12
 # has both. On a newer Debian they are unpacked into PREFIX/bin and PREFIX/python, where the Makefile looks first.
 set -eu
-here=$(dirname "$0")
+deps=$(dirname "$0")/../../net/package/deps
 # shellcheck source=/dev/null
-. "$here/apt.sh"
+. "$deps/apt.sh"
 prefix=$1
 keys=/usr/share/keyrings/debian-archive-keyring.gpg
 
 [ -f "$prefix/done" ] && exit 0
 redis-server --version | grep -q ' v=7\.0\.' && exit 0
-sh "$here/packages.sh" python3-async-timeout python3-deprecated python3-packaging
+sh "$deps/packages.sh" python3-async-timeout python3-deprecated python3-packaging
 [ -n "$(debian_mirror)" ] || as_root apt-get update -qq
 mirror=$(debian_mirror)
 [ -n "$mirror" ] || { echo "apt knows no Debian mirror: tests that compare with Redis 7.0 will fail" >&2; exit 0; }

@@ -9,7 +9,7 @@ grammar.py has the commands of Redis 7.0. Later ones stand in the files newer_*.
     ACCEPTED                     more differences that are none, as in differential.py
     LEFT_OUT                     functions that are true of commands which must not be sent
 
-test/deps/conda.sh installs the servers. One that cannot be installed is skipped.
+net/package/deps/conda.sh installs the servers. One that cannot be installed is skipped.
 """
 import importlib
 import os
@@ -58,7 +58,7 @@ def install(server, package=None):
     program = pathlib.Path(REDIS_PROGRAMS[server])
     if program.exists():
         return True
-    code = subprocess.run(["sh", HERE / "../deps/conda.sh", program.parents[1], package or SERVERS[server][0]]).returncode
+    code = subprocess.run(["sh", HERE / "../../net/package/deps/conda.sh", program.parents[1], package or SERVERS[server][0]]).returncode
     if code not in (0, 77):
         sys.exit(code)
     return code == 0

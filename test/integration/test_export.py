@@ -27,7 +27,7 @@ def program(name):
         return "redis-server"
     path = NEWER[name]
     prefix = os.path.dirname(os.path.dirname(path))
-    if not os.path.exists(path) and subprocess.run(["sh", f"{ROOT}/test/deps/conda.sh", prefix, f"{name}-server"]).returncode:
+    if not os.path.exists(path) and subprocess.run(["sh", f"{ROOT}/net/package/deps/conda.sh", prefix, f"{name}-server"]).returncode:
         pytest.skip(f"{name}-server of conda-forge cannot be installed")
     return path
 

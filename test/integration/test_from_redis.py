@@ -192,7 +192,7 @@ def test_a_user_stays_in_its_databases(tmp_path):
 
 def installed(name, package):
     prefix = pathlib.Path(ROOT, "build/conda", name)
-    if not (prefix / "bin/redis-server").exists() and subprocess.run(["sh", f"{ROOT}/test/deps/conda.sh", prefix, package]).returncode:
+    if not (prefix / "bin/redis-server").exists() and subprocess.run(["sh", f"{ROOT}/net/package/deps/conda.sh", prefix, package]).returncode:
         pytest.skip(f"{package} cannot be installed")
     return prefix
 

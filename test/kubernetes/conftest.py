@@ -24,7 +24,7 @@ def version():
 
 @pytest.fixture(scope="session")
 def tools():
-    done = subprocess.run(["sh", "test/deps/conda.sh", TOOLS, "kubernetes-helm", "kubernetes-server", "kubernetes-client", "etcd"],
+    done = subprocess.run(["sh", "net/package/deps/conda.sh", TOOLS, "kubernetes-helm", "kubernetes-server", "kubernetes-client", "etcd"],
                           cwd=ROOT, timeout=1800)
     if done.returncode == NO_MICROMAMBA:
         pytest.skip("Helm and Kubernetes come from conda-forge, which needs micromamba")

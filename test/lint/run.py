@@ -116,7 +116,7 @@ def check(paths, command):
 
 def install(tools):
     missing = sorted(tool for tool in tools if not shutil.which(tool))
-    if missing and subprocess.run(["sh", "test/deps/packages.sh", *missing]).returncode:
+    if missing and subprocess.run(["sh", "net/package/deps/packages.sh", *missing]).returncode:
         sys.exit(1)
 
 

@@ -26,7 +26,7 @@ def deb():
 def bootstrapped(suite):
     """The folder of a minimal system without lists of packages."""
     if not (KEPT / suite).exists():
-        mirror = subprocess.check_output(["sh", "-c", ". test/deps/apt.sh && debian_mirror"], cwd=ROOT, text=True).strip()
+        mirror = subprocess.check_output(["sh", "-c", ". net/package/deps/apt.sh && debian_mirror"], cwd=ROOT, text=True).strip()
         assert mirror, "apt knows no Debian mirror: run apt-get update"
         fresh = KEPT / f"{suite}.new"
         shutil.rmtree(fresh, ignore_errors=True)
@@ -73,7 +73,7 @@ class System:
 
     def add_compiler(self):
         """Puts GCC 16 where make would install it, since the system has no micromamba."""
-        subprocess.run(["sh", "test/deps/gcc.sh", KEPT / "gcc"], cwd=ROOT, check=True)
+        subprocess.run(["sh", "net/package/deps/gcc.sh", KEPT / "gcc"], cwd=ROOT, check=True)
         shutil.copytree(KEPT / "gcc", self.root / "src/build/gcc", symlinks=True)
 
     def packages(self):

@@ -70,7 +70,7 @@ def test_servers_that_tests_compare_with_are_neither_enabled_nor_started(suite):
     with bare.system(suite) as system:
         system.clone()
         services = system.enabled_services()
-        names = system.run("sh /src/test/deps/packages.sh redis-server memcached; cat /proc/[0-9]*/comm").splitlines()
+        names = system.run("sh /src/net/package/deps/packages.sh redis-server memcached; cat /proc/[0-9]*/comm").splitlines()
         assert {"redis-server", "memcached"} <= set(system.packages())
         assert not {"redis-server", "memcached"} & set(names)
         assert system.enabled_services() == services

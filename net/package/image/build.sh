@@ -9,7 +9,7 @@ archive=$BUILD/anneal-$VERSION.oci.tar
 user=10001 # a number, since Kubernetes cannot tell from a name that it is not root
 tools="/usr/bin/redis-cli /bin/dash /bin/sleep /usr/bin/timeout"
 
-sh test/deps/packages.sh buildah binutils ca-certificates redis-tools
+sh net/package/deps/packages.sh buildah binutils ca-certificates redis-tools
 umask 022
 work=$(mktemp -d)
 trap 'chmod -R u+w "$work"; rm -rf "$work"' EXIT
@@ -61,7 +61,7 @@ add_package_notes() {
     dpkg-query -s "$1" >"$root/var/lib/dpkg/status.d/$name"
 }
 
-# A library that is linked into the programs is installed, or was unpacked by test/deps/. $1 is a pattern for its package.
+# A library that is linked into the programs is installed, or was unpacked by net/package/deps/. $1 is a pattern for its package.
 add_linked_licence() {
     for prefix in "${NNG:-build/nng}" build/headers/* ""; do
         for folder in "$prefix"/usr/share/doc/$1; do

@@ -2,7 +2,7 @@
 # conda.sh PREFIX PACKAGE...: installs the packages of conda-forge that PREFIX lacks. Their programs are then in PREFIX/bin.
 # A package may have a version: nng=1.11. Exits with 77 if one is missing and there is no micromamba; callers then skip their tests.
 set -eu
-[ $# -ge 2 ] || { echo "usage: sh test/deps/conda.sh PREFIX PACKAGE..." >&2; exit 2; }
+[ $# -ge 2 ] || { echo "usage: sh net/package/deps/conda.sh PREFIX PACKAGE..." >&2; exit 2; }
 mkdir -p "$(dirname "$1")"
 prefix=$(cd "$(dirname "$1")" && pwd)/$(basename "$1")
 shift
