@@ -17,9 +17,9 @@ endif
 OPT     ?= -O2 -g1
 SAN     ?=
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror$(if $(QUICK_BUILD),=implicit-function-declaration)
-# Debian packages to build and run the server; net/package/deps/headers.sh and parsers.sh add to them. Of "a,b" the first that Debian has is taken.
+# Debian packages to build and run the server; net/package/deps/nng.sh and parsers.sh add to them. Of "a,b" the first that Debian has is taken.
 SERVER_PACKAGES := gcc make xz-utils pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
-            libssl3t64,libssl3 libcurl4t64,libcurl4 libmicrohttpd12t64,libmicrohttpd12 libjemalloc2
+            libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
 VERSION := $(shell sed -n 's/^.define ANNEAL_VERSION "\(.*\)"/\1/p' core/version.h)
 comma   := ,
 # make V=1 shows whole commands.
@@ -33,7 +33,7 @@ SANFLAGS := -fsanitize=$(SAN) -fno-sanitize-recover=all -fno-omit-frame-pointer 
 endif
 IS_CHECKED := $(filter -DLOCKS_CHECKED,$(SANFLAGS) $(CPPFLAGS) $(OPT))
 
-# Libraries are found by pkg-config, also those that net/package/deps/headers.sh has unpacked. They are looked for when a recipe needs them.
+# Libraries are found by pkg-config, also those that net/package/deps/parsers.sh has unpacked. They are looked for when a recipe needs them.
 HEADERS := build/headers
 PKG_CONFIG = PKG_CONFIG_PATH="$${PKG_CONFIG_PATH:+$$PKG_CONFIG_PATH:}$(HEADERS)/pkgconfig" pkg-config
 libs     = $(shell $(PKG_CONFIG) --libs $(1) 2>/dev/null)
@@ -42,11 +42,10 @@ known    = $(firstword $(shell for name in $(1); do $(PKG_CONFIG) --exists $$nam
 # $(call once,NAME,value) makes the variable NAME keep its first value.
 once     = $(eval $(1) := $$(2))$(2)
 in_system = $(filter /%,$(shell $(CC) -print-file-name=$(1)))
-MSGPACK  = $(call once,MSGPACK,$(call known,msgpack-c msgpack))
 LUA      = $(call once,LUA,$(call known,lua5.1 lua-5.1 lua51 lua))
-PKGS     = $(MSGPACK) libsodium libxxhash liblz4 libzstd libcrypto expat jansson libllhttp yyjson
+PKGS     = msgpack-c libsodium libxxhash liblz4 libzstd libcrypto expat jansson libllhttp yyjson
 # What the server needs, each with its Debian package.
-LIBRARIES = "$(MSGPACK):libmsgpack-c-dev, in Debian 12 libmsgpack-dev" libsodium:libsodium-dev libxxhash:libxxhash-dev liblz4:liblz4-dev \
+LIBRARIES = "msgpack-c:libmsgpack-c-dev of Debian 13" libsodium:libsodium-dev libxxhash:libxxhash-dev liblz4:liblz4-dev \
             libzstd:libzstd-dev liblzf:liblzf-dev "libssl >= 3:libssl-dev" libcrypto:libssl-dev expat:libexpat1-dev jansson:libjansson-dev "libcurl >= 7.81:libcurl4-openssl-dev" libmicrohttpd:libmicrohttpd-dev \
             "libllhttp >= 9:libllhttp-dev of Debian 13" "yyjson >= 0.8:libyyjson-dev of Debian 13" \
             "$(LUA) >= 5.1, $(LUA) < 5.2:liblua5.1-0-dev" $(if $(SAN)$(filter-out file,$(origin MALLOC)),,jemalloc:libjemalloc-dev)
@@ -136,7 +135,7 @@ help-all: ## list all targets in groups, with their variables
 programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the tuned server and the inspector, and install no packages (the default); NNG=prefix
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
-provide = mkdir -p build && sh net/package/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh net/package/deps/headers.sh $(HEADERS) && sh net/package/deps/nng.sh $(NNG) && \
+provide = mkdir -p build && sh net/package/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh net/package/deps/nng.sh $(NNG) && \
     { $(call is_recent,$(CC)) || sh net/package/deps/gcc.sh $(OWN_GCC); } && sh net/package/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
 
 program-deps: # only what the server and the inspector need, and MORE_PACKAGES

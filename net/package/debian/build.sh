@@ -83,7 +83,7 @@ add_documents() {
         licence_of nng libnng-dev
         licence_of "cowsql's raft" libraft-dev
         licence_of Lua liblua5.1-0-dev
-        licence_of msgpack-c libmsgpack-c-dev libmsgpack-dev
+        licence_of msgpack-c libmsgpack-c-dev
         licence_of xxHash libxxhash-dev
         [ ! -d "$HEADERS/parsers" ] || { licence_of llhttp libllhttp-dev && licence_of yyjson libyyjson-dev; }
     } >>"$doc/copyright"
