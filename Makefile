@@ -37,18 +37,18 @@ IS_CHECKED := $(filter -DLOCKS_CHECKED,$(SANFLAGS) $(CPPFLAGS) $(OPT))
 HEADERS := build/headers
 PKG_CONFIG = PKG_CONFIG_PATH="$${PKG_CONFIG_PATH:+$$PKG_CONFIG_PATH:}$(HEADERS)/pkgconfig" pkg-config
 libs     = $(shell $(PKG_CONFIG) --libs $(1) 2>/dev/null)
-# Of several names for one library, the first that pkg-config knows; else the first.
-known    = $(firstword $(shell for name in $(1); do $(PKG_CONFIG) --exists $$name 2>/dev/null && echo $$name; done) $(1))
 # $(call once,NAME,value) makes the variable NAME keep its first value.
 once     = $(eval $(1) := $$(2))$(2)
-in_system = $(filter /%,$(shell $(CC) -print-file-name=$(1)))
-LUA      = $(call once,LUA,$(call known,lua5.1 lua-5.1 lua51 lua))
+# $(call library_file,PREFIX,FILE) is the file in that prefix, or in the system if the prefix is empty.
+library_file = $(if $(1),$(firstword $(wildcard $(addprefix $(1)/,lib/$(2) lib64/$(2) lib/*/$(2)))),$(filter /%,$(shell $(CC) -print-file-name=$(2))))
+# Lua's name for pkg-config and for its library.
+LUA     := lua5.1
 PKGS     = msgpack-c libsodium libxxhash liblz4 libzstd libcrypto expat jansson libllhttp yyjson
 # What the server needs, each with its Debian package.
 LIBRARIES = "msgpack-c:libmsgpack-c-dev of Debian 13" libsodium:libsodium-dev libxxhash:libxxhash-dev liblz4:liblz4-dev \
             libzstd:libzstd-dev liblzf:liblzf-dev "libssl >= 3:libssl-dev" libcrypto:libssl-dev expat:libexpat1-dev jansson:libjansson-dev "libcurl >= 7.81:libcurl4-openssl-dev" libmicrohttpd:libmicrohttpd-dev \
             "libllhttp >= 9:libllhttp-dev of Debian 13" "yyjson >= 0.8:libyyjson-dev of Debian 13" \
-            "$(LUA) >= 5.1, $(LUA) < 5.2:liblua5.1-0-dev" $(if $(SAN)$(filter-out file,$(origin MALLOC)),,jemalloc:libjemalloc-dev)
+            "$(LUA) = 5.1.5:liblua5.1-0-dev" $(if $(SAN)$(filter-out file,$(origin MALLOC)),,jemalloc:libjemalloc-dev)
 # libcurl is for object stores, libmicrohttpd for http-port, libssl for tls-port.
 CURL_LIBS = $(call libs,libcurl)
 HTTP_LIBS = $(call libs,libmicrohttpd)
@@ -65,34 +65,22 @@ LINK    ?=
 LDFLAGS = $(SANFLAGS) -pthread -fno-lto $(LINK)
 # jemalloc has no headers between pieces and closer sizes than libc's malloc; sanitizers bring their own. MALLOC= takes libc's.
 MALLOC  = $(if $(SAN),,$(call libs,jemalloc))
-# Lua is linked statically where it can be, so that scripts do the same with any version of Debian's library. net/README.md explains the wrap.
-LUA_LIBS = $(or $(call in_system,liblua5.1.a),$(call libs,$(LUA))) -Wl,--wrap=luaS_newlstr
+# Lua and nng are linked statically, since --wrap has no effect on a shared library: see "Linker wraps" in net/README.md.
+LUA_FILE = $(call once,LUA_FILE,$(call library_file,,lib$(LUA).a))
+LUA_LIBS = $(LUA_FILE) -Wl,--wrap=luaS_newlstr
 LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
 
-# nng >= 1.10 has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. The static library is
-# preferred, since only with that --wrap has an effect: see "Linker wraps" in net/README.md.
+# nng has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. net/peers/peer_nng.c asserts its version.
 NNG     ?= build/nng
 NNG_ROOT = $(patsubst %/include/nng/nng.h,%,$(firstword $(wildcard $(NNG)/include/nng/nng.h $(NNG)/usr/include/nng/nng.h)))
-beside_nng = $(if $(NNG_ROOT),$(firstword $(wildcard $(addprefix $(NNG_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
-NNG_FILE = $(or $(call beside_nng,libnng.a),$(call beside_nng,libnng.so))
-NNG_SHARED = $(filter %.so,$(NNG_FILE))
+NNG_FILE = $(call once,NNG_FILE,$(call library_file,$(NNG_ROOT),libnng.a))
 NNG_CFLAGS = $(if $(NNG_ROOT),-isystem $(NNG_ROOT)/include)
-# The wraps rely on nng's inner functions. Add a version here only after net_peer, net_links and make stress have passed with them.
-# The release 1.10.1 calls itself 1.10.0.
-NNG_TESTED := 1.10.0
-NNG_VERSION = $(call once,NNG_VERSION,$(shell echo NNG_MAJOR_VERSION NNG_MINOR_VERSION NNG_PATCH_VERSION | \
-            $(CC) $(CPPFLAGS) $(NNG_CFLAGS) -include nng/nng.h -E -P - 2>/dev/null | tail -n 1 | tr ' ' .))
-NNG_IS_WRAPPED = $(if $(NNG_SHARED),,$(filter $(NNG_TESTED),$(NNG_VERSION)))
 NNG_WRAPPED := nni_task_abort nni_task_prep nni_task_dispatch nni_lmq_put nni_sock_proto_pipe_ops nni_zalloc
-# A static nng may need Mbed TLS in a program without net/peers/peer_nng.c.
-NNG_STOCK_LIBS = $(NNG_FILE) $(if $(NNG_SHARED),,$(foreach part,tls x509 crypto,$(or $(call beside_nng,libmbed$(part).a),$(call in_system,libmbed$(part).so))))
+NNG_LIBS = $(NNG_FILE) $(addprefix -Wl$(comma)--wrap=,$(NNG_WRAPPED))
 # cowsql's raft 0.22.1 comes from the prefix RAFT, else from the system. Its static library needs no libuv.
 RAFT    ?= $(NNG)
 RAFT_ROOT = $(patsubst %/include/raft.h,%,$(firstword $(wildcard $(RAFT)/include/raft.h $(RAFT)/usr/include/raft.h)))
-beside_raft = $(if $(RAFT_ROOT),$(firstword $(wildcard $(addprefix $(RAFT_ROOT)/,lib/$(1) lib64/$(1) lib/*/$(1)))),$(call in_system,$(1)))
-RAFT_FILE = $(call once,RAFT_FILE,$(or $(call beside_raft,libraft.a),$(call beside_raft,libraft.so)))
-NNG_LIBS = $(if $(NNG_IS_WRAPPED),$(NNG_FILE) $(addprefix -Wl$(comma)--wrap=,$(NNG_WRAPPED)),$(NNG_STOCK_LIBS))
-NNG_LDFLAGS = $(if $(and $(NNG_ROOT),$(NNG_SHARED)),-Wl$(comma)-rpath$(comma)$(abspath $(dir $(NNG_FILE))))
+RAFT_FILE = $(call once,RAFT_FILE,$(or $(call library_file,$(RAFT_ROOT),libraft.a),$(call library_file,$(RAFT_ROOT),libraft.so)))
 
 OBJ     := $(BUILD)/$(if $(QUICK_BUILD),quick,obj)
 obj     = $(patsubst %.c,$(OBJ)/%.o,$(1))
@@ -163,8 +151,9 @@ need = command -v pkg-config >/dev/null || { echo "missing program: pkg-config (
 libraries:
 	@$(call is_recent,$(CC)) || { echo "anneal needs GCC 16 or clang 22, and $(CC) is older. Run make program-deps, or set CC." >&2; exit 1; }
 	@failed=; $(call need,$(LIBRARIES))
+	@$(if $(LUA_FILE),,echo "missing library: the static lib$(LUA).a of Lua 5.1.5 (Debian: liblua5.1-0-dev)" >&2; exit 1)
 nng-library:
-	@$(if $(and $(NNG_FILE),$(NNG_ROOT)$(filter %build/nng,$(NNG))),,echo "missing library: nng >= 1.10 in $(NNG)" \
+	@$(if $(and $(NNG_FILE),$(NNG_ROOT)$(filter %build/nng,$(NNG))),,echo "missing library: the static libnng.a of nng 1.10.1 in $(NNG)" \
 	    "(Debian 13: libnng-dev; on Debian 12 and 13, make program-deps provides it; elsewhere, make NNG=prefix)" >&2; exit 1)
 $(call obj,$(filter %_nng.c,$(NODE))): | nng-library
 raft-library:
@@ -190,10 +179,8 @@ $(KIND): $(if $(filter $(OBJ),$(shell cat $(KIND) 2>/dev/null)),,always)
 $(addprefix $(BUILD)/anneal-,server inspect sim maelstrom): $(KIND)
 
 $(BUILD)/anneal-server: $(call obj,$(NODE) net/main/main.c)
-	$(call run,link $@)$(CC) $(OPT) $(WHOLE) $(filter-out -fno-lto,$(LDFLAGS)) $(NNG_LDFLAGS) $(filter %.o,$^) \
+	$(call run,link $@)$(CC) $(OPT) $(WHOLE) $(filter-out -fno-lto,$(LDFLAGS)) $(filter %.o,$^) \
 	    -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
-	@$(if $(NNG_IS_WRAPPED),,echo "warning: built without the workarounds for nng: $(NNG_VERSION) is $(if $(NNG_SHARED),a shared library,untested)." \
-	    "Disconnecting a peer can crash a node. A frozen peer can take 256 MB. Use libnng.a of 1.10.1 in production." >&2)
 
 $(BUILD)/anneal-inspect: $(call obj,$(PERSIST) $(INSPECT))
 	$(call run,link $@)$(CC) $(LDFLAGS) $(filter %.o,$^) -o $@ $(CURL_LIBS) $(LDLIBS)

@@ -61,15 +61,15 @@ $(PERSIST_TESTS): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(PERSIST) $(call sources,si
 $(STORE_CLIENT): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(PERSIST))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CURL_LIBS) $(LDLIBS)
-$(SUBSCRIBER): $(BUILD)/%: $(OBJ)/%.o $(call obj,net/peers/libc_compat.c)
+$(SUBSCRIBER): $(BUILD)/%: $(OBJ)/%.o $(call obj,net/peers/libc_compat.c net/peers/no_tls_nng.c)
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(NNG_STOCK_LIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(NNG_FILE)
 $(BUILD)/%.so: %.c
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) -std=gnu23 -O2 $(WARN) -shared -fPIC $< -o $@
 $(NET_TESTS): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(NODE) $(call sources,sim/recount))
 	@mkdir -p $(@D)
-	$(call run,link $@)$(CC) $(LDFLAGS) $(NNG_LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
 $(SIM_TESTS): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(filter-out sim/main.c,$(SIM)))
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(CMOCKA_LIBS) $(LDLIBS)
@@ -78,7 +78,7 @@ $(SIM_TESTS): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(filter-out sim/main.c,$(SIM)))
 CONTENTION := $(call obj,$(wildcard test/contention/*.c))
 $(CONTENTION): SANFLAGS := -DLOCKS_CHECKED
 $(BUILD)/contention: $(CONTENTION) $(call obj,$(NODE))
-	$(call run,link $@)$(CC) -pthread $(NNG_LDFLAGS) $^ -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS) \
+	$(call run,link $@)$(CC) -pthread $^ -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS) \
 	    $(addprefix -Wl$(comma)--wrap=,memcpy memmove pthread_mutex_lock pthread_mutex_trylock pthread_create epoll_wait os_mono_us)
 
 $(BUILD)/test/unit/persist_crc32c: LDLIBS += -Wl,--wrap=pthread_once,--wrap=getauxval

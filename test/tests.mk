@@ -109,7 +109,7 @@ contention: deps ## count the cache lines that threads share on the way of GET a
 	@build/thread/contention
 
 ##@ Tests of real nodes
-test-scenarios: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=3, RELEASE=0.5.0 or a commit
+test-scenarios: deps ## applications on real clusters that are restarted, partitioned and upgraded, judged as users would; SEEDS=4 FIRST=1 or SEED=..., JOBS=3, RELEASE=a commit
 	@$(MAKE) --no-print-directory -j$(shell nproc) $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/lives/run.py $(if $(SEED),--first $(SEED),--seeds $(if $(filter file,$(origin SEEDS)),4,$(SEEDS)) $(if $(FIRST),--first $(FIRST))) \
 	    $(if $(filter file,$(origin JOBS)),,--jobs $(JOBS)) $(if $(RELEASE),--release $(RELEASE)) $(if $(BINARY),--binary $(BINARY)) $(LIVES_ARGS)

@@ -40,7 +40,6 @@
 #include "net/options/options.h"
 #include "net/routing/cross_group/redo.h"
 #include "net/peers/replicator_nng.h"
-#include "net/script/strings.h"
 #include "net/frontend/server/clients.h"
 #include "net/frontend/tls/tls.h"
 #include "net/groups/group.h"
@@ -447,8 +446,6 @@ static int run_node(struct app *a) {
     if (!logfile_open(a->config, &a->error)) return complain(a);
     options_log_doubts(a->config, a->config_file);
     if (config_bool(a->config, OPTION_DISABLE_THP)) disable_huge_pages();
-    if (!strings_hash_all_bytes())
-        log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");
     if (tls_is_wanted(a->config)) tls_reuse_buffers();
     libraries_release_pages();
     if (config_integer(a->config, OPTION_MAXMEMORY)) mem_share_arena();

@@ -14,9 +14,8 @@ struct pipe_functions {
     void (*stop)(void *pipe);
 };
 
-/* Weak, since a shared nng hides them. Nothing calls the wrapper then. */
-__attribute__((weak)) const struct pipe_functions *__real_nni_sock_proto_pipe_ops(void *socket);
-__attribute__((weak)) uint16_t nni_sock_proto_id(void *socket);
+const struct pipe_functions *__real_nni_sock_proto_pipe_ops(void *socket);
+uint16_t nni_sock_proto_id(void *socket);
 const struct pipe_functions *__wrap_nni_sock_proto_pipe_ops(void *socket);
 
 typedef void pipe_function(void *pipe);

@@ -9,10 +9,9 @@
 
 #define TASKS_MAX 32 /* two for each peer; nng's threads run the rest */
 
-/* Weak, since a shared nng hides them. Nothing calls the wrappers then. */
-__attribute__((weak)) void __real_nni_task_prep(void *task);
-__attribute__((weak)) void __real_nni_task_dispatch(void *task);
-__attribute__((weak)) void nni_task_exec(void *task);
+void __real_nni_task_prep(void *task);
+void __real_nni_task_dispatch(void *task);
+void nni_task_exec(void *task);
 void __wrap_nni_task_prep(void *task);
 void __wrap_nni_task_dispatch(void *task);
 
@@ -36,8 +35,6 @@ void __wrap_nni_task_dispatch(void *task) {
     }
     __real_nni_task_dispatch(task);
 }
-
-bool endings_are_wrapped(void) { return __real_nni_task_prep != NULL; }
 
 void endings_collect(void) { tasks.collects = true; }
 

@@ -4,10 +4,6 @@
 #ifndef ANNEAL_NET_PEERS_ENDINGS_NNG_H
 #define ANNEAL_NET_PEERS_ENDINGS_NNG_H
 
-#include <stdbool.h>
-
-/* The Makefile sets all wraps of nng or none: only for a static library of a tested version. */
-bool endings_are_wrapped(void);
 /* Until endings_run, this thread may begin operations of nng, but must not wait for one. */
 void endings_collect(void);
 /* Runs the callbacks. No lock may be held that they take. */

@@ -58,19 +58,14 @@
 #define FINDER_IDLE_US 60000000
 #define LINK_BYTES_LEAST (16U << 10) /* a link may queue so much, or one frame, however full the others are */
 
-_Static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION >= 10, "older versions abort and deadlock on hostile input");
+/* Allow another version only after net_peer, net_links and make stress have passed with it. The release 1.10.1 calls itself 1.10.0. */
+static_assert(NNG_MAJOR_VERSION == 1 && NNG_MINOR_VERSION == 10 && NNG_PATCH_VERSION == 0,
+              "anneal needs nng 1.10.1, since it wraps inner functions of that version");
 
 /* Makes nng wait for an aio that it cannot cancel: see "Linker wraps" in net/README.md. The wait ends, since PUSH and PUB over TCP
  * finish each aio that they begin. */
 void __wrap_nni_task_abort(void *task);
 void __wrap_nni_task_abort(void *task) { (void)task; }
-
-/* nng starts and stops its TLS engine through these functions. Ours register no engine, since frames are encrypted before nng gets them.
- * The linker then leaves out Mbed TLS, whose static copy would get no security updates. */
-int nng_tls_engine_init_mbed(void);
-void nng_tls_engine_fini_mbed(void);
-int nng_tls_engine_init_mbed(void) { return 0; }
-void nng_tls_engine_fini_mbed(void) {}
 
 /* A queue of messages in a fixed array. */
 struct ring {
@@ -725,13 +720,6 @@ static void few_threads(void) {
     nng_init_set_parameter(NNG_INIT_NUM_RESOLVER_THREADS, 1);
 }
 
-static void prepare_nng(void) {
-    few_threads();
-    if (endings_are_wrapped()) return;
-    log_line(LOG_WARNING, "this build lacks the workarounds for nng, since nng %s is shared or untested: disconnecting a peer can crash the node, "
-                          "and a frozen peer can take 256 MB. Build with the static nng 1.10.1", nng_version());
-}
-
 static bool config_is_sane(const struct peers_config *c) {
     return c->host && c->frame_bytes_max && c->send_frames_max && c->send_bytes_max >= c->frame_bytes_max &&
            c->broadcast_frames_max && c->broadcast_frames_max <= 8192 && c->recv_frames_max && c->recv_bytes_max && c->inbound_max && c->strangers_max && c->stranger_ms && c->watchdog_ms;
@@ -790,7 +778,7 @@ struct peers *peers_open(const struct peers_config *config, enum status *status)
     char url[URL_BYTES];
     *status = STATUS_ERR_INVALID;
     if (!config_is_sane(config) || !url_of(url, config->host, config->ports.direct)) return NULL;
-    pthread_once(&once, prepare_nng);
+    pthread_once(&once, few_threads);
 
     struct peers *p = peers_new(config);
     *status = STATUS_ERR_IO;

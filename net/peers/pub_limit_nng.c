@@ -5,10 +5,9 @@
 
 #include "core/mem.h"
 
-/* Weak, since a shared nng hides them. Nothing calls the wrapper then. */
-__attribute__((weak)) int __real_nni_lmq_put(void *queue, nng_msg *frame);
-__attribute__((weak)) int nni_lmq_get(void *queue, nng_msg **frame);
-__attribute__((weak)) size_t nni_lmq_len(void *queue);
+int __real_nni_lmq_put(void *queue, nng_msg *frame);
+int nni_lmq_get(void *queue, nng_msg **frame);
+size_t nni_lmq_len(void *queue);
 int __wrap_nni_lmq_put(void *queue, nng_msg *frame);
 
 static _Thread_local struct pub_limit *sending;

@@ -1,7 +1,7 @@
 /* Limits the queues of a PUB socket in bytes: see "Linker wraps" in net/README.md.
  *
  * Each connection has a queue of the newest frames, and all queues share these frames. So the longest queue has all the memory, and the
- * lengths of the newest frames say how many it may keep. This has no effect in a build without wraps.
+ * lengths of the newest frames say how many it may keep.
  *
  * Threads: one at a time. */
 #ifndef ANNEAL_NET_PEERS_PUB_LIMIT_NNG_H

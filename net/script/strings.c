@@ -3,20 +3,17 @@
  * A long string is looked up by the hash of all its bytes. If it is new, Lua makes it as usual, and it then moves to the bucket of that hash.
  * Lua never hashes a string twice: tables and resizing read the hash from the string's header.
  *
- * Lua installs no headers for these structures, so they are described here, and checked once on a scratch state. */
-#include "net/script/strings.h"
-
+ * Lua installs no headers for these structures, so they are described here. See also "Linker wraps" in net/README.md. */
 #include <assert.h>
-#include <lauxlib.h>
 #include <lua.h>
-#include <pthread.h>
 
 #include "lattice/values/hash.h"
 
 #define SAMPLED_BYTES_MIN 32 /* Lua itself hashes all bytes of shorter strings */
 #define AS_REDIS_BYTES_MAX 128
 #define WHITES 3U /* the collector's two colours for unmarked objects, which swap in each cycle */
-#define STATE_BYTES_MAX 512
+
+static_assert(__builtin_strcmp(LUA_RELEASE, "Lua 5.1.5") == 0, "anneal needs Lua 5.1.5, since it relies on the structures of that version");
 
 struct string {
     struct string *next;
@@ -41,12 +38,8 @@ struct state {
     struct global *global;
 };
 
-/* Weak, since a shared Lua hides them. Nothing calls the wrapper then. */
-__attribute__((weak)) extern const char lua_ident[];
-__attribute__((weak)) struct string *__real_luaS_newlstr(lua_State *L, const char *text, size_t len);
+struct string *__real_luaS_newlstr(lua_State *L, const char *text, size_t len);
 struct string *__wrap_luaS_newlstr(lua_State *L, const char *text, size_t len);
-
-static bool is_wrapped, is_enabled;
 
 /* The hash decides the order of pairs(), so it has no seed. Usual table keys get the value that they have in Redis. Longer strings get XXH3,
  * which is much faster. */
@@ -91,32 +84,5 @@ static struct string *intern(lua_State *L, struct bytes text) {
 }
 
 struct string *__wrap_luaS_newlstr(lua_State *L, const char *text, size_t len) {
-    if (is_enabled && len >= SAMPLED_BYTES_MIN) return intern(L, bytes_of(text, len));
-    if (!is_wrapped) is_wrapped = true; /* written only during the check */
-    return __real_luaS_newlstr(L, text, len);
-}
-
-/* A pointer is followed only after the fields around it have matched. The global state lies right behind the first lua_State. */
-static bool has_expected_layout(lua_State *L) {
-    struct bytes sample = bytes_str("sample");
-    const struct global *g = global_of(L);
-    void *arg;
-    if ((uintptr_t)g - (uintptr_t)L > STATE_BYTES_MAX || g->allocate != lua_getallocf(L, &arg) || g->allocate_arg != arg) return false;
-    uint32_t count = g->count;
-    const struct string *s = __real_luaS_newlstr(L, (const char *)sample.data, sample.len);
-    return g->count == count + 1 && s->type == LUA_TSTRING && s->len == sample.len && s->colour == (g->white & WHITES) &&
-           find(g, sample, hash_of(sample)) == s;
-}
-
-static void check_library(void) {
-    lua_State *L = luaL_newstate();
-    assert(L);
-    is_enabled = is_wrapped && lua_ident && strstr(lua_ident, "Lua 5.1.5 ") && has_expected_layout(L);
-    lua_close(L);
-}
-
-bool strings_hash_all_bytes(void) {
-    static pthread_once_t once = PTHREAD_ONCE_INIT;
-    pthread_once(&once, check_library);
-    return is_enabled;
+    return len >= SAMPLED_BYTES_MIN ? intern(L, bytes_of(text, len)) : __real_luaS_newlstr(L, text, len);
 }

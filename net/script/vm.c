@@ -4,7 +4,6 @@
 #include "core/minmax.h"
 #include "net/reply/reply.h"
 #include "net/script/state.h"
-#include "net/script/strings.h"
 
 #define INSTRUCTIONS 10000      /* after so many, the user is asked whether the script may go on */
 #define KEPT_BYTES (8u << 20)   /* of memory that a script has left behind; with more, garbage is collected at once */
@@ -131,7 +130,6 @@ struct vm *vm_new(enum vm_kind kind, const struct vm_user *user, size_t memory_m
     vm->user = user;
     vm->memory_max = memory_max;
     vm->random = seed;
-    strings_hash_all_bytes();
     vm->lua = lua_newstate(allocate, vm);
     assert(vm->lua);
     lua_atpanic(vm->lua, on_panic);

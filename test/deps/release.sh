@@ -1,18 +1,9 @@
 #!/bin/sh
-# release.sh RELEASE: builds anneal-server and anneal-inspect of that version or commit into build/releases/RELEASE/, unless they are there.
+# release.sh COMMIT: builds anneal-server and anneal-inspect of that commit into build/releases/COMMIT/, unless they are there.
 # Tests run these beside today's program. Run it in the project's root, after make deps.
 set -eu
-[ $# -eq 1 ] || { echo "usage: sh test/deps/release.sh VERSION|COMMIT" >&2; exit 2; }
-case $1 in
-    0.0.1) commit=c0ae976 ;;
-    0.1.0) commit=b70f733 ;;
-    0.2.0) commit=f74675ce ;;
-    0.3.0) commit=64a174d5 ;;
-    0.4.0) commit=ce438d6e ;;
-    0.5.0) commit=b61b7eda ;;
-    *.*.*) echo "release.sh: $1 is not an earlier version. net/docs/upgrading.md lists them" >&2; exit 2 ;;
-    *) commit=$1 ;;
-esac
+[ $# -eq 1 ] || { echo "usage: sh test/deps/release.sh COMMIT" >&2; exit 2; }
+commit=$1
 to=build/releases/$1
 [ -x "$to/anneal-server" ] && [ -x "$to/anneal-inspect" ] && exit 0
 if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
@@ -28,13 +19,8 @@ mkdir -p "$source/build"
 for unpacked in nng headers; do
     if [ -d "build/$unpacked" ]; then ln -s "$PWD/build/$unpacked" "$source/build/$unpacked"; fi
 done
-# Releases ask pkg-config for msgpack, which is msgpack-c on Debian 13.
-if ! pkg-config --exists msgpack; then
-    printf 'Name: msgpack\nDescription: msgpack-c\nVersion: 0\nRequires: msgpack-c\n' >"$source/msgpack.pc"
-    export PKG_CONFIG_PATH="$source${PKG_CONFIG_PATH:+:$PKG_CONFIG_PATH}"
-fi
 # The settings of a make that calls this script (SAN, BUILD) are not meant for the release. Warnings of a newer compiler must not stop it.
-# Optimising would take longer than it saves in the tests. Debian's gcc is the compiler that these releases were written for.
+# Optimising would take longer than it saves in the tests. Debian's gcc is the compiler that 0.5.0 was written for.
 if ! env -u MAKEFLAGS -u MFLAGS -u MAKELEVEL make -s -C "$source" -j"${JOBS:-$(nproc)}" CC=/usr/bin/gcc BUILD=build SAN= LTO= OPT=-O0 WARN= \
     build/anneal-server build/anneal-inspect >"$source/log" 2>&1; then
     tail -n 30 "$source/log" >&2

@@ -34,23 +34,18 @@ def test_a_stock_sub_socket_receives_the_deltas(tmp_path):
                 subscriber.terminate()
 
 
-def test_the_default_build_has_all_workarounds():
-    with Cluster(1) as cluster:
-        assert "this build" not in cluster.nodes[0].output()
-
-
-@pytest.mark.parametrize("minor, library, warning", [(10, "libnng.a", ""), (10, "libnng.so", "1.10.0 is a shared library"),
-                                                     (11, "libnng.a", "1.11.0 is untested")])
-def test_only_a_tested_static_nng_is_wrapped(tmp_path, minor, library, warning):
-    (tmp_path / "include/nng").mkdir(parents=True)
-    (tmp_path / "include/nng/nng.h").write_text(
-        f"#define NNG_MAJOR_VERSION 1\n#define NNG_MINOR_VERSION {minor}\n#define NNG_PATCH_VERSION 0\n")
+@pytest.mark.parametrize("minor, library, error", [(10, "libnng.so", "missing library: the static libnng.a of nng 1.10.1"),
+                                                   (11, "libnng.a", "anneal needs nng 1.10.1")])
+def test_the_build_refuses_a_shared_nng_and_another_version(tmp_path, minor, library, error):
+    shutil.copytree(next(path for path in (f"{ROOT}/build/nng/usr/include/nng", "/usr/include/nng") if os.path.isdir(path)),
+                    tmp_path / "include/nng")
+    header = tmp_path / "include/nng/nng.h"
+    header.write_text(header.read_text().replace("#define NNG_MINOR_VERSION 10", f"#define NNG_MINOR_VERSION {minor}"))
     (tmp_path / "lib").mkdir()
     (tmp_path / "lib" / library).touch()
-    command = ["make", "-n", f"NNG={tmp_path}", f"BUILD={tmp_path}", f"{tmp_path}/anneal-server"]
-    plan = subprocess.check_output(command, cwd=ROOT, text=True)
-    assert ("--wrap=nn" in plan) == (not warning)
-    assert (f"workarounds for nng: {warning}" in plan) == bool(warning)
+    command = ["make", f"NNG={tmp_path}", f"BUILD={tmp_path}", f"OBJ={tmp_path}", f"{tmp_path}/net/peers/peer_nng.o"]
+    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=120)
+    assert done.returncode and error in done.stderr
 
 
 def below_callbacks(code):

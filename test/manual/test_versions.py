@@ -15,8 +15,8 @@ def test_only_the_page_on_upgrading_names_the_commit_of_a_release():
             for version, commit in COMMITS.items() if commit[:7] in line] == []
 
 
-def test_tests_build_each_version_from_the_commit_that_the_manual_names():
-    assert dict(re.findall(r"([\d.]+)\) commit=(\w+)", (ROOT / "test/deps/release.sh").read_text())) == COMMITS
+def test_tests_build_the_last_release_from_the_commit_that_the_manual_names():
+    assert re.search(r"^LAST_RELEASE := (\w+)", (ROOT / "test/tests.mk").read_text(), re.M)[1] == next(iter(COMMITS.values()))
 
 
 def test_the_changelog_has_this_version_and_all_earlier_ones():

@@ -2,7 +2,6 @@
 # Provides nng 1.10.1 and cowsql's raft 0.22.1, unless the folder named or the system has them: Debian's static libraries are unpacked into that
 # folder, and the system is left as it was. Where the system's own release has other ones, they are Debian 13's.
 # A second argument asks for the libraries of another architecture.
-# Mbed TLS comes along for the earlier releases that release.sh builds, and for the test with a stock nng.
 # Older releases of nng abort on a hostile frame length and deadlock when closed under traffic.
 set -eu
 . "$(dirname "$0")/apt.sh"
@@ -20,7 +19,7 @@ are_pinned() { [ -z "$foreign" ] && [ "$("$1" libnng-dev | upstream)" = "$nng" ]
 { [ -f "$prefix/done" ] && [ -f "$prefix/usr/include/raft.h" ]; } && exit 0
 [ -f "$prefix/include/nng/nng.h" ] && exit 0
 need_apt " libnng-dev libraft-dev"
-is_installed libmbedtls-dev && are_pinned installed_version && exit 0
+are_pinned installed_version && exit 0
 [ -n "$(offered_version libnng-dev)" ] || as_root apt-get update -qq
 
 mkdir -p "$prefix/apt/debs"
@@ -28,14 +27,14 @@ apt=$(cd "$prefix/apt" && pwd)
 trap 'rm -rf "$apt"' EXIT
 if are_pinned offered_version; then
     echo "unpacking nng and raft into $prefix"
-    download "$apt/debs" libnng-dev libmbedtls-dev libraft-dev
+    download "$apt/debs" libnng-dev libraft-dev
 else
     echo "unpacking nng and raft of Debian 13 into $prefix"
     debian_13_apt "$apt" "$foreign" update
-    (cd "$apt/debs" && debian_13_apt "$apt" "$foreign" download libnng-dev libmbedtls-dev libraft-dev >/dev/null)
+    (cd "$apt/debs" && debian_13_apt "$apt" "$foreign" download libnng-dev libraft-dev >/dev/null)
 fi
-# Another nng still builds, and make says what it lacks.
-found=$(dpkg-deb -f "$apt"/debs/libraft-dev_*.deb Version | upstream)
-[ "$found" = "$raft" ] || { echo "Debian has raft $found, but anneal needs $raft: build it and nng, and run make NNG=their-prefix" >&2; exit 1; }
+found="$(dpkg-deb -f "$apt"/debs/libnng-dev_*.deb Version | upstream) and $(dpkg-deb -f "$apt"/debs/libraft-dev_*.deb Version | upstream)"
+[ "$found" = "$nng and $raft" ] ||
+    { echo "Debian has nng and raft $found, but anneal needs $nng and $raft: build them, and run make NNG=their-prefix" >&2; exit 1; }
 unpack "$prefix" "$apt"/debs/*.deb
 touch "$prefix/done"

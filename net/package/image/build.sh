@@ -79,7 +79,7 @@ add_licences() {
     for file in $tools $(cat "$work/libraries"); do package_of "$file"; done >"$work/packages"
     echo ca-certificates >>"$work/packages"
     sort -u "$work/packages" | while read -r package; do add_package_notes "$package"; done
-    for package in libnng-dev libmbedtls-dev libraft-dev liblua5.1-0-dev libmsgpack-c-dev libxxhash-dev libllhttp-dev libyyjson-dev; do
+    for package in libnng-dev libraft-dev liblua5.1-0-dev libmsgpack-c-dev libxxhash-dev libllhttp-dev libyyjson-dev; do
         add_linked_licence "$package"
     done
 }
