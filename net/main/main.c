@@ -11,7 +11,6 @@
 #include "core/config_posix.h"
 #include "core/cores_posix.h"
 #include "core/daemon_posix.h"
-#include "core/libraries_posix.h"
 #include "core/os_posix.h"
 #include "core/stack_posix.h"
 #include "core/version.h"
@@ -447,7 +446,6 @@ static int run_node(struct app *a) {
     options_log_doubts(a->config, a->config_file);
     if (config_bool(a->config, OPTION_DISABLE_THP)) disable_huge_pages();
     if (tls_is_wanted(a->config)) tls_reuse_buffers();
-    libraries_release_pages();
     if (config_integer(a->config, OPTION_MAXMEMORY)) mem_share_arena();
     int signals = take_signals();
     if (signals < 0) return complain(a);
