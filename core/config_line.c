@@ -97,19 +97,13 @@ enum config_line config_line_read(struct bytes line, struct config_setting *out)
     return CONFIG_LINE_SETTING;
 }
 
-const char *config_line_hint(struct bytes line) {
+/* Finds the syntax of other kinds of files. Returns NULL if the line has none. */
+static const char *syntax_hint(struct bytes line) {
     static const struct {
         const char *sign;
         bool at_start;
         const char *hint;
     } causes[] = {
-        {"\xc2\xa0", false, "the line has a no-break space; type a plain one"},
-        {"\xe2\x80\x8b", false, "the line has an invisible character (U+200B); type it again"},
-        {"\xef\xbb\xbf", false, "the line has a byte order mark (BOM); type it again"},
-        {"\xe2\x80\x9c", false, "the line has curly quotes; type straight ones"},
-        {"\xe2\x80\x98", false, "the line has curly quotes; type straight ones"},
-        {"\xe2\x80\x93", false, "the line has a long dash; type -"},
-        {"\xe2\x80\x94", false, "the line has a long dash; type -"},
         {"--", true, "in a file, names have no -- in front"},
         {"[", true, "the file has no sections"},
         {";", true, "comments begin with #"},
@@ -122,7 +116,17 @@ const char *config_line_hint(struct bytes line) {
         size_t len = strlen(causes[i].sign);
         if (text_has(causes[i].at_start && line.len > len ? bytes_of(line.data, len) : line, causes[i].sign)) return causes[i].hint;
     }
-    return text_has(line, "#") && !text_has(line, " #") && !text_has(line, "\t#") ? "a comment needs a space before its #" : "";
+    return text_has(line, "#") && !text_has(line, " #") && !text_has(line, "\t#") ? "a comment needs a space before its #" : NULL;
+}
+
+void config_line_put_hint(struct buf *error, struct bytes line) {
+    const char *hint = syntax_hint(line);
+    size_t at = 0;
+    while (at < line.len && (line.data[at] == '\t' || (line.data[at] >= ' ' && line.data[at] <= '~'))) at++;
+    if (hint)
+        buf_printf(error, " (%s)", hint);
+    else if (at < line.len)
+        buf_printf(error, " (byte %zu of the line is 0x%02x, which is not printable ASCII)", at + 1, line.data[at]);
 }
 
 /* ----------------------------------------------------------------- writing */

@@ -21,8 +21,8 @@ enum config_line config_line_read(struct bytes line, struct config_setting *out)
 bool config_line_take_word(struct bytes *line, struct buf *word);
 /* Appends a value so that config_line_read reads it back. `words`: single spaces need no quotes. */
 void config_line_put_value(struct buf *out, struct bytes value, bool words);
-/* Returns a hint at a non-obvious reason why the line was refused, or "". */
-const char *config_line_hint(struct bytes line);
+/* Appends a non-obvious reason why the line was refused, in parentheses, if there is one: another syntax, or an invisible byte. */
+void config_line_put_hint(struct buf *error, struct bytes line);
 
 void config_setting_add(struct config_setting *s, struct bytes value);
 void config_setting_fini(struct config_setting *s);

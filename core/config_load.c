@@ -257,7 +257,7 @@ static bool read_secret(const struct config *c, const char *path, struct buf *ou
     struct buf file = {0};
     bool good = config_read_file(c, path, &file, why);
     struct bytes text = buf_bytes(&file);
-    good = good && text_begin(&text, why);
+    text_skip_bom(&text);
     struct bytes secret = good && text.len ? text_take_line(&text) : (struct bytes){0};
     if (good && (!secret.len || text_trim(text).len || memchr(secret.data, 0, secret.len))) {
         buf_printf(why, "%s must have the secret on one line, and nothing else", path);
@@ -370,13 +370,12 @@ static bool load_setting(struct loading *l, struct config_setting *s, struct buf
 }
 
 /* `where` is the name of an environment variable, or empty. */
-static void report(struct loading *l, struct bytes where, const struct buf *why, const char *hint) {
+static void report(struct loading *l, struct bytes where, const struct buf *why) {
     if (++l->errors > ERRORS_SHOWN) return;
     if (l->errors > 1) buf_put_byte(l->error, '\n');
     if (l->file) buf_printf(l->error, "%s:%u: ", l->file, l->line);
     if (where.len) buf_printf(l->error, "%.*s: ", SHOWN(where));
     buf_put_bytes(l->error, buf_bytes(why));
-    if (*hint) buf_printf(l->error, " (%s)", hint);
 }
 
 static void load_line(struct loading *l, struct bytes line) {
@@ -384,8 +383,10 @@ static void load_line(struct loading *l, struct bytes line) {
     struct buf why = {0};
     enum config_line read = config_line_read(line, &s);
     if (read == CONFIG_LINE_BAD_QUOTES) buf_put_str(&why, "unbalanced quotes");
-    if (read == CONFIG_LINE_BAD_QUOTES || (read == CONFIG_LINE_SETTING && !load_setting(l, &s, &why)))
-        report(l, (struct bytes){0}, &why, config_line_hint(bytes_of(line.data, line.len - s.comment.len)));
+    if (read == CONFIG_LINE_BAD_QUOTES || (read == CONFIG_LINE_SETTING && !load_setting(l, &s, &why))) {
+        config_line_put_hint(&why, bytes_of(line.data, line.len - s.comment.len));
+        report(l, (struct bytes){0}, &why);
+    }
     buf_fini(&why);
     config_setting_fini(&s);
 }
@@ -393,14 +394,9 @@ static void load_line(struct loading *l, struct bytes line) {
 static void load_text(struct loading *l, const char *file, struct bytes text) {
     const char *outer_file = l->file;
     unsigned outer_line = l->line;
-    struct buf why = {0};
     l->file = file;
-    l->line = 1;
-    if (text_begin(&text, &why))
-        for (; text.len; l->line++) load_line(l, text_take_line(&text));
-    else
-        report(l, (struct bytes){0}, &why, "");
-    buf_fini(&why);
+    text_skip_bom(&text);
+    for (l->line = 1; text.len; l->line++) load_line(l, text_take_line(&text));
     l->file = outer_file;
     l->line = outer_line;
 }
@@ -432,7 +428,7 @@ static void load_variable(struct loading *l, struct bytes name, size_t prefix_le
         if (subject.is == CONFIG_UNKNOWN)
             buf_printf(&l->config->doubts, "%.*s has no effect: %.*s\n", SHOWN(name), (int)why.len, (char *)why.data);
         else
-            report(l, name, &why, "");
+            report(l, name, &why);
     }
     buf_fini(&why);
     config_setting_fini(&s);
@@ -476,7 +472,7 @@ enum status config_load_args(struct config *config, int argc, char *const *argv,
         struct config_setting s = {0};
         struct buf why = {0};
         i += read_args(config, argc - i, argv + i, &s);
-        if (!load_setting(&l, &s, &why)) report(&l, (struct bytes){0}, &why, "");
+        if (!load_setting(&l, &s, &why)) report(&l, (struct bytes){0}, &why);
         buf_fini(&why);
         config_setting_fini(&s);
     }

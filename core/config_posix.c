@@ -62,7 +62,7 @@ enum status config_save(const struct config *config, const char *file, struct bu
     struct buf old = {0}, fresh = {0};
     enum status status = read_file(file, &old, error);
     struct bytes text = buf_bytes(&old);
-    if (status == STATUS_OK && !text_begin(&text, error)) status = STATUS_ERR_INVALID;
+    text_skip_bom(&text);
     if (status == STATUS_OK) {
         bool has_secret = config_rewrite(config, file, text, &fresh);
         status = replace(file, buf_bytes(&fresh), has_secret, error);

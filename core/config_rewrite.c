@@ -129,9 +129,8 @@ static void add_missing(struct rewriting *r, const struct config *after) {
 bool config_rewrite(const struct config *config, const char *source, struct bytes old, struct buf *out) {
     struct rewriting r = {.config = config, .out = out, .done = mem_zero(config->count, sizeof *r.done)};
     struct config *before = load_beside(config, source, old);
-    struct buf error = {0};
     pthread_mutex_t *setting = (pthread_mutex_t *)&config->setting;
-    text_begin(&old, &error);
+    text_skip_bom(&old);
     pthread_mutex_lock(setting);
     while (old.len) rewrite_line(&r, before, text_take_line(&old));
     struct config *after = load_beside(config, source, buf_bytes(out));
@@ -139,7 +138,6 @@ bool config_rewrite(const struct config *config, const char *source, struct byte
     pthread_mutex_unlock(setting);
     config_free(before);
     config_free(after);
-    buf_fini(&error);
     mem_free(r.done);
     return r.has_secret;
 }

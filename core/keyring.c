@@ -29,7 +29,7 @@ enum status keyring_parse(struct keyring *ring, const char *purpose, struct byte
     uint8_t secret[KEYRING_KEY_BYTES];
     unsigned number = 1;
     enum status status = STATUS_ERR_INVALID;
-    if (!text_begin(&text, error)) return status;
+    text_skip_bom(&text);
     for (; text.len; number++) {
         struct bytes whole = text_take_line(&text), line = text_trim(text_take_until(&whole, '#'));
         if (!line.len) continue;

@@ -8,13 +8,7 @@ bool text_starts_with(struct bytes text, const char *prefix) {
     return text.len >= strlen(prefix) && memcmp(text.data, prefix, strlen(prefix)) == 0;
 }
 
-bool text_begin(struct bytes *text, struct buf *error) {
-    bool has_wide_letters = text->len >= 4 && ((!text->data[0] && !text->data[2]) || (!text->data[1] && !text->data[3]));
-    if (text_starts_with(*text, "\xff\xfe") || text_starts_with(*text, "\xfe\xff") || has_wide_letters)
-        return BUF_FAIL(error, "the file is in UTF-16, or is no text; save it as UTF-8");
-    if (text_starts_with(*text, "\xef\xbb\xbf")) *text = bytes_of(text->data + 3, text->len - 3);
-    return true;
-}
+void text_skip_bom(struct bytes *text) { text_take_prefix(text, bytes_str("\xef\xbb\xbf")); }
 
 struct bytes text_take_line(struct bytes *text) {
     struct bytes line = bytes_of(text->data, 0);

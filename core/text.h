@@ -4,8 +4,8 @@
 
 #include "core/bytes.h"
 
-/* Strips a byte order mark. Returns false for UTF-16, and says in *error what to do. */
-bool text_begin(struct bytes *text, struct buf *error);
+/* Strips the byte order mark of UTF-8, if the text begins with it. */
+void text_skip_bom(struct bytes *text);
 /* Takes the next line, and returns it without its line ending. The text must not be empty. */
 struct bytes text_take_line(struct bytes *text);
 /* Strips spaces, tabs and line endings from both ends. */

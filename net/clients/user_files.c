@@ -64,7 +64,7 @@ static bool read_file_line(struct reading *r, struct bytes line, struct buf *err
     bool is_empty = !first.len || first.data[0] == '#', is_user = bytes_is(first, "user") && words.len;
     bool good = is_empty || (is_user && define(r, (const struct bytes *)(void *)words.data, words.len / sizeof first, error));
     if (!good && !is_user) buf_put_str(error, "a line must begin with 'user' and a name");
-    if (!good && *config_line_hint(line)) buf_printf(error, " (%s)", config_line_hint(line));
+    if (!good) config_line_put_hint(error, line);
     buf_fini(&spaced);
     buf_fini(&words);
     return good;
@@ -107,7 +107,8 @@ static bool read_aclfile(struct reading *r, struct buf *error) {
     struct buf file = {0};
     bool good = config_read_file(r->host->config, path, &file, error);
     struct bytes text = buf_bytes(&file);
-    good = good && text_begin(&text, error) && read_lines(r, path, text, error);
+    text_skip_bom(&text);
+    good = good && read_lines(r, path, text, error);
     mem_free(path);
     buf_fini(&file);
     return good;

@@ -28,7 +28,7 @@ struct leaf_driver {
 };
 
 static bool take_password(struct bytes text, struct buf *out, struct buf *error) {
-    if (!text_begin(&text, error)) return false;
+    text_skip_bom(&text);
     struct bytes line = text.len ? text_take_line(&text) : text;
     if (!line.len || text_trim(text).len) return BUF_FAIL(error, "the file must have one line, with the password");
     buf_set(out, line);

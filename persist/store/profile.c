@@ -13,7 +13,7 @@ static struct bytes without_comment(struct bytes line) {
 
 /* Takes the next line, trimmed and without its comment. */
 static struct bytes take_line(struct bytes *rest, size_t *indent) {
-    if (text_starts_with(*rest, "\xef\xbb\xbf")) *rest = text_from(*rest, 3);
+    text_skip_bom(rest);
     struct bytes whole = rest->len ? text_take_line(rest) : *rest, line = text_trim(without_comment(whole));
     *indent = (size_t)(line.data - whole.data);
     return line;

@@ -154,12 +154,12 @@ static void errors_name_the_cause(void **state) {
     static const struct {
         const char *text, *cause;
     } cases[] = {
-        {"\xff\xfes", "UTF-16"},
+        {"\xff\xfes", "(byte 1 of the line is 0xff, which is not printable ASCII)"},
         {"\r\n\rsize x", "etc/f:3: "},
         {"size\xc2\xa0"
          "2",
-         "no-break space"},
-        {"name \xe2\x80\x9cx y\xe2\x80\x9d", "curly quotes"},
+         "(byte 5 of the line is 0xc2, "},
+        {"name \xe2\x80\x9cx y\xe2\x80\x9d", "(byte 6 of the line is 0xe2, "},
         {"size 2# half", "a comment needs a space"},
         {"size 2 ; half", "comments begin with #"},
         {"[anneal]", "no sections"},

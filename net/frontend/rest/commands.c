@@ -105,7 +105,7 @@ static unsigned parse_json(struct rest_commands *c, struct buf *body, const stru
     size_t index, count;
     buf_put(body, (char[YYJSON_PADDING_SIZE]){0}, YYJSON_PADDING_SIZE);
     struct bytes text = bytes_of(body->data, body->len - YYJSON_PADDING_SIZE);
-    text_take_prefix(&text, bytes_str("\xef\xbb\xbf"));
+    text_skip_bom(&text);
     yyjson_doc *doc = yyjson_read_opts((char *)text.data, text.len, YYJSON_READ_INSITU | YYJSON_READ_NUMBER_AS_RAW, NULL, &why);
     if (!doc) return FAIL(400, "ERR the body is not JSON: %s, at byte %zu", why.msg, why.pos);
     yyjson_val *root = yyjson_doc_get_root(doc);

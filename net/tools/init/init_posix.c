@@ -91,7 +91,7 @@ static struct bytes secret(const char *path, bool (*make)(struct buf *out)) {
 
 /* Returns the rules that follow the passwords in a user's line, or {0} if there is none. */
 static struct bytes rules_in(struct bytes acl, struct bytes name) {
-    for (text_take_prefix(&acl, bytes_str("\xef\xbb\xbf")); acl.len;) {
+    for (text_skip_bom(&acl); acl.len;) {
         struct bytes line = text_take_line(&acl);
         if (!bytes_is(bytes_take_word(&line), "user") || !bytes_equal(bytes_take_word(&line), name)) continue;
         for (struct bytes rest = line, word; (word = bytes_take_word(&rest)).len && (bytes_is(word, "on") || strchr("#>", word.data[0]));)

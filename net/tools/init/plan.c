@@ -52,7 +52,7 @@ static bool add_node(struct plan *p, enum role role, struct bytes name, struct b
 }
 
 bool plan_read_list(struct plan *p, struct bytes list) {
-    if (!text_begin(&list, &p->error)) return false;
+    text_skip_bom(&list);
     while (list.len) {
         struct bytes line = text_trim(text_take_line(&list)), word = bytes_take_word(&line), name = bytes_take_word(&line);
         enum role role = 0;
