@@ -81,7 +81,7 @@ struct leaf_socket *leaf_socket_open(const char *address, struct config *config)
     *s = (struct leaf_socket){.fd = -1, .config = config};
     if (address_read(address, &s->to))
         s->dialler =
-            dialler_open(&(struct dialler_config){.host = s->to.host, .port = s->to.ports.direct, .first = (uint32_t)os_entropy()});
+            dialler_open(&(struct dialler_config){.host = s->to.host, .port = s->to.port, .first = (uint32_t)os_entropy()});
     else
         fail(s, "cannot connect", "this is not host:port");
     return s;

@@ -322,9 +322,9 @@ static void log_tls_ports(const struct app *a) {
 
 static int serve(struct app *a, int signals) {
     char *pidfile = option_text(a, OPTION_PIDFILE);
-    log_line(LOG_NOTICE, "anneal %s: clients on port %u, node %s, gossip broadcasts on port %u, %u shards", ANNEAL_VERSION,
+    log_line(LOG_NOTICE, "anneal %s: clients on port %u, node %s, %u shards", ANNEAL_VERSION,
              clients_port(a->clients), gossip_node_name(gossip_self(a->node->gossip).node, a->address).text,
-             replicator_listens(a->replicator).broadcast, a->node->shard_count);
+             a->node->shard_count);
     log_tls_ports(a);
     if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "dashboard and /metrics on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     struct before_stop *before_stop = before_stop_new(a->node->gossip);

@@ -18,19 +18,14 @@
 /* -------------------------------------------------------------------- ports */
 
 /* gossip-port 0 means port + 10000, or any free port if `port` is 0 as well. */
-static bool choose_ports(struct app *a, const char *advertise, struct peers_config *out) {
-    struct address advertised;
+static bool choose_ports(struct app *a, struct peers_config *out) {
     int64_t port = config_integer(a->config, OPTION_GOSSIP_PORT), client = config_integer(a->config, OPTION_PORT);
     if (!client) client = config_integer(a->config, OPTION_TLS_PORT);
     if (!port && client) port = client + 10000;
     if (port > UINT16_MAX) return BUF_FAIL(&a->error, "port %lld + 10000 is not a valid port: set gossip-port", (long long)client);
     out->ports = (struct peer_ports){(uint16_t)port, (uint16_t)config_integer(a->config, OPTION_GOSSIP_BROADCAST_PORT)};
-    if (out->ports.broadcast) return true;
-    /* A command line of b70f733 may advertise a second port, to which a router forwards. */
-    bool tells_two =
-        strchr(advertise, '@') && address_read(advertise, &advertised) && advertised.ports.broadcast != advertised.ports.direct;
-    out->one_port = !tells_two;
-    out->ports.broadcast = tells_two ? address_implied_port(out->ports.direct) : out->ports.direct;
+    out->one_port = !out->ports.broadcast;
+    if (out->one_port) out->ports.broadcast = out->ports.direct;
     return true;
 }
 
@@ -72,7 +67,7 @@ static bool complete_join(struct app *a, char *list, uint16_t port) {
         struct address at;
         if (++count > GOSSIP_JOINS_MAX)
             return BUF_FAIL(&a->error, "join: more than %d addresses; one that can be reached is enough", GOSSIP_JOINS_MAX);
-        if (!address_read_or(entry, port, &at) || !address_write(at.host, at.ports.direct, text))
+        if (!address_read_or(entry, port, &at) || !address_write(at.host, at.port, text))
             return BUF_FAIL(&a->error, "join: '%s' is not host:port", entry);
         buf_printf(&a->join, "%s%s", a->join.len ? "," : "", text);
     }
@@ -85,7 +80,7 @@ static bool read_addresses(struct app *a, bool listens, struct peer_ports *ports
     known_peers_recall(a);
     char *join = option_text(a, OPTION_JOIN);
     struct peers_config config = PEERS_CONFIG_DEFAULT;
-    bool good = may_advertise(a, bind, advertise) && choose_ports(a, advertise, &config) && (!listens || listen_for_peers(a, bind, config));
+    bool good = may_advertise(a, bind, advertise) && choose_ports(a, &config) && (!listens || listen_for_peers(a, bind, config));
     *ports = a->replicator ? replicator_listens(a->replicator) : config.ports;
     address_of_node(bind, *ports, advertise, a->address);
     good = good && complete_join(a, join, ports->direct ? ports->direct : 1); /* --check-config has bound no port */
@@ -120,7 +115,7 @@ bool peering_is_vacant(void *app, const char *address) {
     }
     if (p->dialler || os_mono_us() < p->next_us || !address_read(address, &p->to)) return false;
     snprintf(p->address, sizeof p->address, "%s", address);
-    p->dialler = dialler_open(&(struct dialler_config){.host = p->to.host, .port = p->to.ports.direct, .timeout_us = PROBE_US});
+    p->dialler = dialler_open(&(struct dialler_config){.host = p->to.host, .port = p->to.port, .timeout_us = PROBE_US});
     return false;
 }
 
@@ -152,7 +147,7 @@ static void tell_answer(struct node *node, const struct join_name *name, const s
     for (uint32_t i = 0; i < found->count; i++) {
         char ip[INET6_ADDRSTRLEN], address[GOSSIP_ADDRESS_MAX];
         resolver_write_ip(&found->addresses[i], ip);
-        if (address_write(ip, name->address.ports.direct, address)) buf_printf(&list, "%s,", address);
+        if (address_write(ip, name->address.port, address)) buf_printf(&list, "%s,", address);
     }
     tell_addresses(node, name->entry, buf_c_string(&list));
     buf_fini(&list);

@@ -4,13 +4,8 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#define BROADCAST_PORT_ABOVE 1000
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789._-"
 #define SYSTEM_PORTS 1024
-
-uint16_t address_implied_port(uint16_t direct) {
-    return direct && direct <= UINT16_MAX - BROADCAST_PORT_ABOVE ? (uint16_t)(direct + BROADCAST_PORT_ABOVE) : direct;
-}
 
 static bool is_ipv6(const char *host) {
     struct in6_addr parsed;
@@ -34,17 +29,17 @@ bool address_read(const char *text, struct address *out) {
     const char *rest = strrchr(text, ':');
     if (!rest || strlen(text) >= GOSSIP_ADDRESS_MAX) return false;
     read_host(text, (size_t)(rest - text), out->host);
-    out->ports.direct = read_port(&rest);
-    out->ports.broadcast = *rest == '@' ? read_port(&rest) : address_implied_port(out->ports.direct);
-    return !*rest && *out->host && out->ports.direct && out->ports.broadcast;
+    out->port = read_port(&rest);
+    if (*rest == '@' && !read_port(&rest)) return false;
+    return !*rest && *out->host && out->port;
 }
 
-/* "fd00::1:7000" is an address of IPv6, and also fd00::1 with a port. Earlier releases took it for the latter. */
+/* "fd00::1:7000" is an address of IPv6, and also fd00::1 with a port. It has a port if that is no system port. */
 bool address_read_or(const char *text, uint16_t port, struct address *out) {
     bool has_port = address_read(text, out);
-    if (has_port && (!is_ipv6(text) || (is_ipv6(out->host) && out->ports.direct >= SYSTEM_PORTS))) return true;
+    if (has_port && (!is_ipv6(text) || (is_ipv6(out->host) && out->port >= SYSTEM_PORTS))) return true;
     read_host(text, strlen(text), out->host);
-    out->ports = (struct peer_ports){port, port};
+    out->port = port;
     bool is_name = !text[strspn(text, NAME_CHARACTERS)] && text[strspn(text, "0123456789")]; /* a bare number is a port */
     return strlen(text) < GOSSIP_ADDRESS_MAX && (is_name || is_ipv6(out->host));
 }
@@ -61,6 +56,5 @@ void address_of_node(const char *bind, struct peer_ports listens, const char *ad
         address_write(bind, listens.direct, out);
     if (strchr(out, '@') || !address_read(out, &advertised)) return;
     bool one_port = listens.broadcast == listens.direct; /* a router may map the port to another number */
-    if (one_port || listens.broadcast != address_implied_port(listens.direct))
-        snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", one_port ? advertised.ports.direct : listens.broadcast);
+    snprintf(out + strlen(out), GOSSIP_ADDRESS_MAX - strlen(out), "@%u", one_port ? advertised.port : listens.broadcast);
 }

@@ -3,8 +3,7 @@
  *     peers_broadcast   one nng PUB socket, which dials many peers: one call for each frame, however many peers there are
  *     peers_send        one nng PUSH socket for each peer, for messages to that one alone
  *
- * Ports. A node has one port, or one for each of the two. If only the direct port of a peer can be reached, broadcasts go there after detour_ms,
- * also on later links to it, and the log says so. Otherwise a firewall that lacks one rule would cut the peer off.
+ * Ports. Both kinds of connection go to the peer's direct port. A node may listen on a broadcast port as well, which peers of 0.5.0 dial.
  *
  * Broadcast. Each link has a queue of broadcast_frames_max frames and broadcast_bytes_max bytes. When it is full, its oldest frame is dropped
  * without an error. So the caller counts the frames that its peers have not confirmed, and stops before that.
@@ -58,7 +57,6 @@ struct peers_config {
     uint32_t strangers_max;   /* how many of them may be strangers (inbound.h) */
     uint32_t stranger_ms;     /* how long a connection may stay a stranger */
     uint32_t watchdog_ms;     /* a link that had no connection for this long gets a new dialler */
-    uint32_t detour_ms;       /* how long a broadcast port is tried; up to a quarter of watchdog_ms more */
 };
 
 #define PEERS_CONFIG_DEFAULT                                                                  \
@@ -66,7 +64,7 @@ struct peers_config {
         .host = "", .frame_bytes_max = 1u << 20, .send_frames_max = 64,                       \
         .send_bytes_max = 4u << 20, .broadcast_frames_max = 1024, .recv_frames_max = 256,     \
         .recv_bytes_max = 16u << 20, .inbound_max = 1024, .strangers_max = PEER_STRANGERS, .stranger_ms = 5000,             \
-        .watchdog_ms = 10000, .detour_ms = 2000, .broadcast_bytes_max = 64u << 20             \
+        .watchdog_ms = 10000, .broadcast_bytes_max = 64u << 20                                \
     }
 
 enum peer_event_kind {
@@ -106,9 +104,9 @@ void peers_count_in(struct peers *p, struct queues *queues);
 /* Returns the ports that peers can connect to. */
 struct peer_ports peers_ports(const struct peers *p);
 
-/* Connects a link to an address, and again whenever the connection is lost, until peers_hangup. If the broadcast port is 0, the link gets no
- * broadcasts. Returns ERR_INVALID if the link is in use or the address is malformed. */
-enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) MUST_CHECK;
+/* Connects a link to an address, and again whenever the connection is lost, until peers_hangup. Only a link with `broadcasts` gets
+ * those. Returns ERR_INVALID if the link is in use or the address is malformed. */
+enum status peers_dial(struct peers *p, int link, const char *host, uint16_t port, bool broadcasts) MUST_CHECK;
 /* Closes the connection and drops the queue. No event of this link follows. Does nothing for a link that is not in use. */
 void peers_hangup(struct peers *p, int link);
 

@@ -44,7 +44,6 @@
 #include "core/minmax.h"
 #include "core/thread_posix.h"
 #include "net/dial/target_posix.h"
-#include "net/peers/detours.h"
 #include "net/peers/endings_nng.h"
 #include "net/peers/inbound.h"
 #include "net/peers/keepalive.h"
@@ -54,7 +53,7 @@
 #define RECONNECT_MS_MIN 100
 #define RECONNECT_MS_MAX 5000
 #define REMADE_MAX 4
-#define URL_BYTES DETOUR_URL_BYTES
+#define URL_BYTES 300
 #define FINDER_IDLE_US 60000000
 #define LINK_BYTES_LEAST (16U << 10) /* a link may queue so much, or one frame, however full the others are */
 
@@ -80,9 +79,8 @@ struct link {
     nng_socket socket;
     nng_dialer dialer;
     nng_aio *aio;
-    char url[URL_BYTES], pub_url[URL_BYTES]; /* with the peer's name, for the log file and the detours */
-    struct peer_ports ports;
-    int64_t dialled_ms;
+    char url[URL_BYTES]; /* with the peer's name, for the log file */
+    uint16_t port;
     int64_t disconnected_since_ms; /* 0: it has a connection */
     uint32_t remade;               /* how often its dialler was replaced since then; each time after twice as long */
     uint32_t starting;             /* threads in peers_send that are about to start the aio */
@@ -92,7 +90,6 @@ struct link {
     nng_pipe pub_pipe;             /* and the connection of that */
     int fd, pub_fd;                /* the sockets of both connections (keepalive.h) */
     bool broadcasts; /* otherwise it has no connection on the PUB socket */
-    bool at_once;    /* its connection came right after it was dialled. Else the other dialler may only be waiting for its next try */
     bool open, closing, busy;
     bool reported_up; /* the last event was PEER_UP, not PEER_DOWN */
     bool interrupted; /* the connection was lost since that event, though there may be a new one */
@@ -132,7 +129,6 @@ struct peers {
     bool signalled;    /* fd is readable */
     bool paused;       /* the reading thread waits for room */
     bool closing;
-    struct detours detours;
     struct link links[PEER_LINKS];
     struct target targets[PEER_LINKS]; /* of the links; guarded by `control` */
 };
@@ -446,24 +442,13 @@ enum status peers_broadcast(struct peers *p, struct bytes frame) {
 
 /* --- links --- */
 
-static bool is_half_up(const struct link *l) { return l->broadcasts && l->pipe.id && !l->pub_pipe.id && strcmp(l->pub_url, l->url) != 0; }
-
-/* Notes it if only the link's direct port is reached. Returns true if that has been so for too long. `lock` is held. */
-static bool misses_broadcast_port(struct link *l) {
-    const struct peers_config *c = &l->peers->config;
-    return is_half_up(l) && l->at_once && detours_missed(&l->peers->detours, l->pub_url, mono_ms(), c->watchdog_ms) >= c->detour_ms;
-}
-
 /* A connection began or ended; `slot` is its field in the link. nng may report a new connection before the end of the old one. `lock` is held. */
 static void pipe_changed(struct link *l, nng_pipe *slot, nng_pipe pipe, nng_pipe_ev what, int fd) {
     if (what == NNG_PIPE_EV_ADD_POST) {
         l->interrupted = l->interrupted || slot->id != 0;
         *slot = pipe;
         *(slot == &l->pipe ? &l->fd : &l->pub_fd) = fd;
-        if (slot == &l->pipe) l->at_once = mono_ms() - l->dialled_ms <= l->peers->config.detour_ms / 2;
         if (is_up(l)) l->disconnected_since_ms = l->remade = 0;
-        if (l->pub_pipe.id) detours_reached(&l->peers->detours, l->pub_url);
-        (void)misses_broadcast_port(l);
         mark(l);
     } else if (slot->id == pipe.id) {
         slot->id = 0;
@@ -508,7 +493,6 @@ static int dial_with(struct link *l, nng_socket socket, const char *url, nng_dia
     (void)nng_dialer_set_bool(made, NNG_OPT_TCP_NODELAY, true);
     pthread_mutex_lock(&l->peers->lock);
     *dialer = made;
-    l->dialled_ms = mono_ms();
     pthread_mutex_unlock(&l->peers->lock);
     error = nng_dialer_start(made, NNG_FLAG_NONBLOCK);
     if (error) nng_dialer_close(made);
@@ -518,13 +502,12 @@ static int dial_with(struct link *l, nng_socket socket, const char *url, nng_dia
 /* A link whose name has no address gets no diallers. */
 static int link_connect(struct link *l) {
     const char *ip = l->peers->targets[l - l->peers->links].ip;
-    char url[URL_BYTES], pub_url[URL_BYTES];
+    char url[URL_BYTES];
     if (!*ip) return 0;
-    url_of(url, ip, l->ports.direct);
-    url_of(pub_url, ip, strcmp(l->pub_url, l->url) == 0 ? l->ports.direct : l->ports.broadcast);
+    url_of(url, ip, l->port);
     int error = dial_with(l, l->socket, url, &l->dialer);
     if (error || !l->broadcasts) return error;
-    error = dial_with(l, l->peers->pub, pub_url, &l->pub_dialer);
+    error = dial_with(l, l->peers->pub, url, &l->pub_dialer);
     if (error) nng_dialer_close(l->dialer);
     return error;
 }
@@ -600,20 +583,19 @@ static bool wake_finder(struct peers *p) {
 }
 
 /* Sets `open` last, since other threads may call peers_send from then on. */
-enum status peers_dial(struct peers *p, int link, const char *host, struct peer_ports ports) {
+enum status peers_dial(struct peers *p, int link, const char *host, uint16_t port, bool broadcasts) {
     assert(link >= 0 && link < PEER_LINKS);
     struct link *l = &p->links[link];
-    char url[URL_BYTES], pub_url[URL_BYTES];
-    if (l->open || !*host || !ports.direct || !url_of(url, host, ports.direct) || !url_of(pub_url, host, ports.broadcast)) return STATUS_ERR_INVALID;
+    char url[URL_BYTES];
+    if (l->open || !*host || !port || !url_of(url, host, port)) return STATUS_ERR_INVALID;
 
     pthread_mutex_lock(&p->control);
     pthread_mutex_lock(&p->lock);
-    *l = (struct link){.peers = p, .ports = ports, .broadcasts = ports.broadcast != 0, .disconnected_since_ms = mono_ms()};
+    *l = (struct link){.peers = p, .port = port, .broadcasts = broadcasts, .disconnected_since_ms = mono_ms()};
     memcpy(l->url, url, sizeof url);
-    memcpy(l->pub_url, detours_is_taken(&p->detours, pub_url) ? url : pub_url, sizeof pub_url);
     ring_init(&l->queue, p->config.send_frames_max);
     pthread_mutex_unlock(&p->lock);
-    target_set(&p->targets[link], host, ports.direct);
+    target_set(&p->targets[link], host, port);
     int error = p->targets[link].is_name && !wake_finder(p) ? NNG_ENOMEM : push_open(l);
     if (error) ring_fini(&l->queue);
     else if ((error = link_connect(l))) push_close(l);
@@ -656,30 +638,13 @@ static bool needs_new_dialler(struct peers *p, struct link *l) {
     int64_t now = mono_ms();
     int64_t patience_ms = (int64_t)p->config.watchdog_ms << l->remade;
     bool waits = l->disconnected_since_ms && now - l->disconnected_since_ms >= patience_ms;
-    bool due = l->open && (waits || (is_half_up(l) && !l->at_once));
+    bool due = l->open && waits;
     if (due) {
         l->remade += l->remade < REMADE_MAX;
         l->disconnected_since_ms = now;
         p->stats.diallers_remade++;
     }
     pthread_mutex_unlock(&p->lock);
-    return due;
-}
-
-/* Returns true if the link's broadcasts go to the direct port from now on. */
-static bool gives_up_broadcast_port(struct peers *p, struct link *l) {
-    char closed[URL_BYTES];
-    pthread_mutex_lock(&p->lock);
-    bool due = l->open && misses_broadcast_port(l);
-    if (due) {
-        detours_take(&p->detours, l->pub_url);
-        memcpy(closed, l->pub_url, sizeof closed);
-        memcpy(l->pub_url, l->url, sizeof l->url);
-    }
-    pthread_mutex_unlock(&p->lock);
-    if (due)
-        log_line(LOG_WARNING, "a peer's gossip-port %s can be reached, but its gossip-broadcast-port %s cannot. Broadcasts go to the first one now. "
-                              "Is a firewall in the way?", l->url, closed);
     return due;
 }
 
@@ -702,7 +667,7 @@ static void *watch(void *arg) {
         sleep_ms = p->config.watchdog_ms / 4 + 1;
         pthread_mutex_lock(&p->control);
         for (int i = 0; i < PEER_LINKS; i++) {
-            if (!gives_up_broadcast_port(p, &p->links[i]) && !needs_new_dialler(p, &p->links[i]) && !has_dead_connection(p, &p->links[i], &sleep_ms)) continue;
+            if (!needs_new_dialler(p, &p->links[i]) && !has_dead_connection(p, &p->links[i], &sleep_ms)) continue;
             link_reconnect(&p->links[i]);
         }
         pthread_mutex_unlock(&p->control);

@@ -25,8 +25,7 @@ _Static_assert(GOSSIP_LINKS <= PEER_LINKS, "each link of gossip is a link here")
 static enum status dial(void *self, int link, const char *address, bool broadcasts) {
     struct address to;
     if (!address_read(address, &to)) return STATUS_ERR_INVALID;
-    if (!broadcasts) to.ports.broadcast = 0;
-    return peers_dial(self, link, to.host, to.ports);
+    return peers_dial(self, link, to.host, to.port, broadcasts);
 }
 
 static void hangup(void *self, int link) { peers_hangup(self, link); }

@@ -127,7 +127,7 @@ $(addprefix $(BUILD)/test/bench/,cold seen users writers): $(BUILD)/%: $(OBJ)/%.
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(LDLIBS)
 
-$(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/frontend/resp/parser.c net/frontend/server/server_epoll.c net/frontend/server/greeter_epoll.c net/frontend/server/sockets_posix.c $(wildcard net/dial/*.c) net/peers/peer_nng.c net/peers/detours.c net/peers/keepalive_nng.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/zeroing_nng.c net/peers/no_tls_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
+$(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/frontend/resp/parser.c net/frontend/server/server_epoll.c net/frontend/server/greeter_epoll.c net/frontend/server/sockets_posix.c $(wildcard net/dial/*.c) net/peers/peer_nng.c net/peers/keepalive_nng.c net/peers/endings_nng.c net/peers/closing_nng.c net/peers/pub_limit_nng.c net/peers/zeroing_nng.c net/peers/no_tls_nng.c net/peers/inbound_epoll.c net/peers/libc_compat.c)
 	@mkdir -p $(@D)
 	$(call run,link $@)$(CC) $(LDFLAGS) $^ -o $@ $(NNG_LIBS) $(LDLIBS)
 

@@ -114,9 +114,7 @@ static void peers_carrier(struct carrier *c, int receivers, bool broadcasts) {
     for (int i = 0; i < receivers; i++) {
         c->to[i] = open_one();
         c->fds[i] = peers_fd(c->to[i]);
-        struct peer_ports ports = peers_ports(c->to[i]);
-        if (!broadcasts) ports.broadcast = 0;
-        must(peers_dial(c->from, i, "127.0.0.1", ports) == STATUS_OK, "dial");
+        must(peers_dial(c->from, i, "127.0.0.1", peers_ports(c->to[i]).direct, broadcasts) == STATUS_OK, "dial");
     }
 }
 

@@ -381,15 +381,15 @@ def test_run_leaves_no_node_behind_when_its_terminal_is_closed(ports, tmp_path):
         redis.Redis("127.0.0.1", port=ports[0]).ping()
 
 
-def test_nodes_tell_each_other_their_broadcast_ports():
+def test_broadcasts_go_to_the_gossip_port_also_of_a_node_with_two_ports():
     with Cluster(3) as cluster:
-        ports = [cluster.gossip[0], free_port(), cluster.gossip[2] + 1000]  # one port for everything, another one, and that of b70f733
+        ports = [cluster.gossip[0], free_port(), free_port()]
         for i in 1, 2:
             cluster.nodes[i].stop()
             cluster.start(i, "--gossip-broadcast-port", str(ports[i]))
         cs = clients(cluster)
         connections = lambda port: subprocess.check_output(["ss", "-Htn", "state", "established", f"sport = {port}"]).count(b"\n")
-        until(lambda: [connections(port) for port in ports] == [4, 2, 2])
+        until(lambda: [connections(port) for port in [*cluster.gossip, *ports[1:]]] == [4, 4, 4, 0, 0])
         for c in cs:
             c.incr("n")
         until(lambda: [c.get("n") for c in cs] == [b"3"] * 3)
@@ -400,6 +400,5 @@ def test_a_node_whose_broadcast_port_cannot_be_reached_still_gets_writes():
     with Cluster(2) as cluster:
         cluster.nodes[1].stop()
         cluster.start(1, "--gossip-advertise", f"127.0.0.1:{cluster.gossip[1]}@1")
-        until(lambda: "gossip-broadcast-port tcp://127.0.0.1:1 cannot" in cluster.nodes[0].output())
         a, b = clients(cluster)
         until(lambda: a.incr("n") and b.info("gossip")["gossip_deltas_received"] and b.get("n"))

@@ -136,4 +136,3 @@ def test_nodes_whose_second_ports_are_all_closed_exchange_writes():
         for client in clients:
             client.incr("n")
         until(lambda: [client.get("n") for client in clients] == [b"2", b"2"])
-        assert [node.output().count("Broadcasts go to the first one now") for node in cluster.nodes] == [1, 1]

@@ -1,8 +1,11 @@
 """What anneal assumes about nng, Lua and the C library."""
+import contextlib
 import os
 import shlex
 import shutil
+import socket
 import subprocess
+import threading
 
 import pytest
 import redis
@@ -11,22 +14,57 @@ from servers import LIFETIME_S, ROOT, SERVER, Cluster, free_port, until
 
 pytestmark = pytest.mark.long
 SUBSCRIBER = os.path.join(os.path.dirname(SERVER), "test/integration/subscriber")
+PROTOCOL_PUB = b"\x00\x20"
 
 
 def client(port):
     return redis.Redis("127.0.0.1", port=port, socket_timeout=60)
 
 
+def copy(source, sink):
+    with contextlib.suppress(OSError):
+        while data := source.recv(65536):
+            sink.sendall(data)
+    with contextlib.suppress(OSError):
+        sink.shutdown(socket.SHUT_RDWR)
+
+
+def pass_on(connection, pub_port, other_port):
+    """The greeting of an nng socket names its protocol."""
+    with contextlib.suppress(OSError), connection:
+        greeting = connection.recv(8, socket.MSG_WAITALL)
+        with socket.create_connection(("127.0.0.1", pub_port if greeting[4:6] == PROTOCOL_PUB else other_port)) as target:
+            target.sendall(greeting)
+            threading.Thread(target=copy, args=(target, connection), daemon=True).start()
+            copy(connection, target)
+
+
+@contextlib.contextmanager
+def splitter(pub_port, other_port):
+    """A port that passes the connections of PUB sockets to one port, and all others to another."""
+    def accept():
+        with contextlib.suppress(OSError):
+            while True:
+                threading.Thread(target=pass_on, args=(listener.accept()[0], pub_port, other_port), daemon=True).start()
+
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        threading.Thread(target=accept, daemon=True).start()
+        try:
+            yield listener.getsockname()[1]
+        finally:
+            listener.shutdown(socket.SHUT_RDWR)
+
+
 def test_a_stock_sub_socket_receives_the_deltas(tmp_path):
-    """Frames are encrypted, so the subscriber passes them to a node, which names the subscriber's port as its broadcast port."""
+    """Frames are encrypted, so the subscriber passes them to a node, whose peer reaches it through a splitter."""
     port, lengths, value = free_port(), tmp_path / "lengths", os.urandom(30000)
-    with Cluster(2) as cluster, lengths.open("w") as out:
+    with Cluster(2) as cluster, splitter(port, cluster.gossip[1]) as front, lengths.open("w") as out:
         cluster.nodes[1].stop()
         urls = [f"tcp://127.0.0.1:{p}" for p in (port, cluster.gossip[1])]
         with subprocess.Popen(["timeout", LIFETIME_S, SUBSCRIBER, *urls], stdout=out) as subscriber:
             try:
                 until(lambda: subprocess.check_output(["ss", "-Htln", f"sport = {port}"]))
-                cluster.start(1, "--gossip-advertise", f"127.0.0.1:{cluster.gossip[1]}@{port}")
+                cluster.start(1, "--gossip-advertise", f"127.0.0.1:{front}")
                 a, b = map(client, cluster.ports)
                 until(lambda: a.set("k", value) and any(int(n) > len(value) for n in lengths.read_text().split()))
                 until(lambda: a.set("k", value) and b.info("gossip")["gossip_deltas_received"] and b.get("k") == value)

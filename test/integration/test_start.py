@@ -111,7 +111,7 @@ def test_the_log_tells_where_the_node_is_and_what_did_not_work(tmp_path):
         p.c.shutdown()
         p.wait(60)
     first, *rest = p.log()
-    assert first.endswith(f": clients on port {p.port}, node 00000000000000ab at [::1]:7, gossip broadcasts on port {gossip}, 2 shards")
+    assert first.endswith(f": clients on port {p.port}, node 00000000000000ab at [::1]:7, 2 shards")
     assert re.fullmatch("cannot .*no/pid.*: No such file or directory", rest.pop(1))
     assert re.fullmatch("audit log: .*: SHUTDOWN", rest.pop(2))
     assert rest == [f"dashboard and /metrics on HTTP port {http}",

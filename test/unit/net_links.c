@@ -169,7 +169,7 @@ static struct peers *peers;
 static struct peers_config small(void) {
     struct peers_config c = PEERS_CONFIG_DEFAULT;
     c.host = "127.0.0.1";
-    c.watchdog_ms = c.detour_ms = 1000;
+    c.watchdog_ms = 1000;
     c.send_bytes_max = c.frame_bytes_max = 10;
     c.send_frames_max = 3;
     return c;
@@ -192,8 +192,8 @@ static void close_both(void) {
     inbound_close(in);
 }
 
-static void dial(int link, uint16_t direct, uint16_t broadcast) {
-    assert_int_equal(peers_dial(peers, link, "127.0.0.1", (struct peer_ports){direct, broadcast}), STATUS_OK);
+static void dial(int link, uint16_t port, bool broadcasts) {
+    assert_int_equal(peers_dial(peers, link, "127.0.0.1", port, broadcasts), STATUS_OK);
 }
 
 static struct peers_stats stats(void) {
@@ -253,7 +253,7 @@ TEST(peers_that_cannot_start_leave_nothing_behind) {
 TEST(a_queue_takes_exactly_as_much_as_its_limits_say) {
     char host[257] = "";
     open_with(small());
-    dial(0, NOBODY, NOBODY), dial(1, NOBODY, 0);
+    dial(0, NOBODY, true), dial(1, NOBODY, false);
     for (int i = 0; i < 4; i++) {
         assert_int_equal(peers_send(peers, 0, bytes_str("1")), i < 3 ? STATUS_OK : STATUS_ERR_BUSY);
         assert_int_equal(peers_send(peers, 1, bytes_str("12345")), i < 2 ? STATUS_OK : STATUS_ERR_BUSY);
@@ -263,7 +263,7 @@ TEST(a_queue_takes_exactly_as_much_as_its_limits_say) {
     peers_hangup(peers, 0);
     assert_int_equal(peers_send(peers, 0, bytes_str("1")), STATUS_ERR_NOT_FOUND);
     assert_true(stats().frames_sent == 1 && stats().bytes_sent == 10);
-    assert_int_equal(peers_dial(peers, 0, memset(host, 'a', 256), (struct peer_ports){1, 1}), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(peers, 0, memset(host, 'a', 256), 1, true), STATUS_ERR_INVALID);
     expect_nothing();
     close_both();
 }
@@ -271,7 +271,7 @@ TEST(a_queue_takes_exactly_as_much_as_its_limits_say) {
 TEST(links_and_frames_take_turns_with_their_events) {
     static const int links[] = {1, 2, 200};
     open_with(small());
-    for (int i = 0; i < 3; i++) dial(links[i], inbound_port(in, 0), i ? 0 : inbound_port(in, 1)), expect(PEER_UP, links[i]);
+    for (int i = 0; i < 3; i++) dial(links[i], inbound_port(in, 0), i == 0), expect(PEER_UP, links[i]);
     UNTIL(counted().connections >= 4);
     assert_int_equal(counted().connections, 4);
     expect_nothing();
@@ -322,7 +322,7 @@ TEST(reading_stops_when_the_queue_is_full_until_it_is_half_empty) {
 TEST(a_link_without_a_connection_gets_new_diallers_less_and_less_often) {
     static const int waits_s[] = {1, 2, 4, 8, 16, 16};
     open_with(small());
-    dial(0, NOBODY, NOBODY), dial(1, inbound_port(in, 0), inbound_port(in, 1));
+    dial(0, NOBODY, true), dial(1, inbound_port(in, 0), true);
     expect(PEER_UP, 1);
     for (size_t i = 0; i < COUNT(waits_s); i++) {
         sleep_ms(waits_s[i] * 1000 - 300);
@@ -339,45 +339,12 @@ TEST(a_link_without_a_connection_gets_new_diallers_less_and_less_often) {
     peers_close(peers);
 }
 
-/* Until nng has reported the direct connection of a link that is not up. */
-static void dial_half(int link) {
-    hold_loop(1);
-    struct inbound_config config = listening(20, 20);
-    config.ports[0] = inbound_port(in, 0);
-    config.stranger_ms = 1000000;
-    inbound_close(in);
-    listen_with(config);
-    dial(link, inbound_port(in, 0), NOBODY);
-    expect_nothing();
-    free_loop();
-    await_file(peers_fd(peers), POLLIN);
-    expect_nothing();
-}
-
-TEST(a_broadcast_port_is_given_up_in_time_although_the_link_was_dialled_again) {
-    open_with(small());
-    dial_half(5);
-    sleep_ms(700);
-    peers_hangup(peers, 5);
-    dial_half(7);
-    assert_string_equal(logged(), "");
-    sleep_ms(300);
-    assert_like(logged(), "# a peer's gossip-port tcp://127.0.0.1:# can be reached, but its gossip-broadcast-port tcp://127.0.0.1:1 cannot. ~?\n");
-    UNTIL(counted().connections == 2 && counted().strangers_ended == 1);
-    expect(PEER_UP, 7);
-    peers_hangup(peers, 7);
-    dial(9, inbound_port(in, 0), 1); /* a later link does not try that port again */
-    expect(PEER_UP, 9);
-    assert_string_equal(logged(), "");
-    close_both();
-}
-
 TEST(a_connection_that_was_replaced_is_reported_and_sends_what_waited) {
     open_with(small());
     struct inbound_config again = listening(20, 20);
     again.ports[0] = again.ports[1] = inbound_port(in, 0);
     again.stranger_ms = 1000000;
-    dial(0, again.ports[0], 0);
+    dial(0, again.ports[0], false);
     expect(PEER_UP, 0);
     expect_nothing();
     inbound_close(in);
@@ -401,14 +368,12 @@ TEST(addresses_name_a_host_and_one_or_two_ports) {
     static const char *const bad[] = {"", "a", ":1", "a:", "a:0", "a:65537", "a:1x", "a:1@", "a:0@1", "[]:1"};
     for (size_t i = 0; i < COUNT(good); i++) assert_true(address_read(good[i], &read));
     for (size_t i = 0; i < COUNT(bad); i++) assert_false(address_read(bad[i], &read));
-    assert_int_equal(address_implied_port(64535), 65535);
-    assert_int_equal(address_implied_port(64536), 64536);
 }
 
 static const char *completed(const char *text) {
     static char out[GOSSIP_ADDRESS_MAX];
     struct address read;
-    return address_read_or(text, 9, &read) && address_write(read.host, read.ports.direct, out) ? out : "refused";
+    return address_read_or(text, 9, &read) && address_write(read.host, read.port, out) ? out : "refused";
 }
 
 TEST(the_port_of_an_address_to_join_may_be_left_out) {
@@ -425,10 +390,10 @@ static const char *told(uint16_t direct, uint16_t broadcast, const char *adverti
     return out;
 }
 
-TEST(a_node_tells_its_broadcast_port_unless_that_is_1000_higher) {
+TEST(a_node_always_tells_its_broadcast_port) {
     assert_string_equal(told(7, 7, ""), "[::1]:7@7");
     assert_string_equal(told(7, 8, ""), "[::1]:7@8");
-    assert_string_equal(told(7, 1007, ""), "[::1]:7");
+    assert_string_equal(told(7, 1007, ""), "[::1]:7@1007");
     assert_string_equal(told(7, 7, "router:20"), "router:20@20");
     assert_string_equal(told(7, 1007, "router:20@30"), "router:20@30");
 }
@@ -558,8 +523,8 @@ TEST(queues_for_a_peer_that_does_not_read_keep_their_limits_in_bytes) {
     c.host = "127.0.0.1";
     open_with(c);
     peers_count_in(peers, &queues);
-    dial(0, peers_ports(peers).direct, peers_ports(peers).direct), expect(PEER_UP, 0); /* its own peer */
-    dial(1, NOBODY, 0), dial(2, NOBODY, 0);
+    dial(0, peers_ports(peers).direct, true), expect(PEER_UP, 0); /* its own peer */
+    dial(1, NOBODY, false), dial(2, NOBODY, false);
     for (int i = 0; i < 6; i++) assert_int_equal(peers_send(peers, 1 + i / 4, bytes_of(frame, sizeof frame)), i == 3 || i == 5 ? STATUS_ERR_BUSY : STATUS_OK);
     for (frame[0] = 0; frame[0] < 250; frame[0]++) assert_int_equal(peers_broadcast(peers, bytes_of(frame, sizeof frame)), STATUS_OK);
     UNTIL(stats().pauses);
@@ -595,11 +560,10 @@ int main(void) {
         cmocka_unit_test(links_and_frames_take_turns_with_their_events),
         cmocka_unit_test(reading_stops_when_the_queue_is_full_until_it_is_half_empty),
         cmocka_unit_test(a_link_without_a_connection_gets_new_diallers_less_and_less_often),
-        cmocka_unit_test(a_broadcast_port_is_given_up_in_time_although_the_link_was_dialled_again),
         cmocka_unit_test(a_connection_that_was_replaced_is_reported_and_sends_what_waited),
         cmocka_unit_test(addresses_name_a_host_and_one_or_two_ports),
         cmocka_unit_test(the_port_of_an_address_to_join_may_be_left_out),
-        cmocka_unit_test(a_node_tells_its_broadcast_port_unless_that_is_1000_higher),
+        cmocka_unit_test(a_node_always_tells_its_broadcast_port),
         cmocka_unit_test(the_replicator_sleeps_until_something_is_due),
         cmocka_unit_test(gossip_dials_with_or_without_broadcasts),
         cmocka_unit_test(frames_that_fill_the_node_make_room_and_writes_wake_only_a_sleeping_loop),

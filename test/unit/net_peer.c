@@ -36,7 +36,7 @@ static void nap_ms(long ms) { nanosleep(&(struct timespec){ms / 1000, ms % 1000 
 static struct peers_config small(void) {
     struct peers_config c = PEERS_CONFIG_DEFAULT;
     c.host = "127.0.0.1";
-    c.stranger_ms = c.detour_ms = 2 * PATIENCE_MS;
+    c.stranger_ms = 2 * PATIENCE_MS;
     return c;
 }
 
@@ -44,7 +44,6 @@ static struct peers_config small(void) {
 static struct peers_config hasty(void) {
     struct peers_config c = small();
     c.watchdog_ms = 1000;
-    c.detour_ms = 200; /* one look of the watchdog, since a stall begins this time anew */
     return c;
 }
 
@@ -67,10 +66,9 @@ static struct peers *reopen(struct peers_config c, uint16_t port) {
     return p;
 }
 
-static struct peer_ports one_port(uint16_t port) { return (struct peer_ports){port, port}; }
 
 static void dial(struct peers *from, int link, const struct peers *to) {
-    assert_int_equal(peers_dial(from, link, "127.0.0.1", peers_ports(to)), STATUS_OK);
+    assert_int_equal(peers_dial(from, link, "127.0.0.1", peers_ports(to).direct, true), STATUS_OK);
 }
 
 /* Returns the next event, or false if none comes within so many ms. */
@@ -230,7 +228,7 @@ static void a_link_waits_for_its_listener_and_finds_it_again(void **state) {
     struct peers *a = open_with(small()), *b = open_with(small());
     uint16_t port = peers_ports(b).direct;
     peers_close(b);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", port, true), STATUS_OK);
     send_text(a, 0, "early");
     nap_ms(200);
     b = reopen(small(), port);
@@ -321,11 +319,11 @@ static void malformed_addresses_are_refused(void **state) {
     enum status status;
     struct peers_config c = small();
     struct peers *a = open_with(c);
-    assert_int_equal(peers_dial(a, 0, "", one_port(1)), STATUS_ERR_INVALID);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(0)), STATUS_ERR_INVALID);
-    assert_int_equal(peers_dial(a, 0, "a/b", one_port(1)), STATUS_ERR_INVALID);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(1)), STATUS_OK); /* nobody there, perhaps later */
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(2)), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "", 1, true), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", 0, true), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "a/b", 1, true), STATUS_ERR_INVALID);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", 1, true), STATUS_OK); /* nobody there, perhaps later */
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", 2, true), STATUS_ERR_INVALID);
     peers_hangup(a, 0);
     peers_hangup(a, 0);
     c.ports.direct = peers_ports(a).direct;
@@ -358,7 +356,7 @@ static void names_that_are_slow_to_resolve_hold_no_other_link_up(void **state) {
     (void)state;
     struct peers *a = open_with(small()), *b = open_with(small());
     struct peer_event e;
-    for (int link = 0; link < 4; link++) assert_int_equal(peers_dial(a, link, "slow.example", one_port(1)), STATUS_OK);
+    for (int link = 0; link < 4; link++) assert_int_equal(peers_dial(a, link, "slow.example", 1, true), STATUS_OK);
     dial(a, 4, b);
     bool up = await(a, PEER_UP, &e);
     slow_names_end = true;
@@ -377,7 +375,7 @@ static void a_link_to_the_last_address_of_a_name_moves_when_dns_is_back(void **s
     UNTIL(resolver_ask("moving.example", &found) == RESOLVER_DONE);
     moving_ip = NULL;
     UNTIL(resolver_ask("moving.example", &found) == RESOLVER_DONE && found.has_failed);
-    assert_int_equal(peers_dial(a, 0, "moving.example", (struct peer_ports){peers_ports(old).direct, 0}), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "moving.example", peers_ports(old).direct, false), STATUS_OK);
     await_event(a, PEER_UP, 0);
     moving_ip = "127.0.0.2";
     await_event(a, PEER_UP, 0);
@@ -394,7 +392,7 @@ static void version_six_addresses_work(void **state) {
     struct peers *b = peers_open(&c, &status), *a;
     if (!b) skip();
     a = open_with(small());
-    assert_int_equal(peers_dial(a, 0, "::1", peers_ports(b)), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "::1", peers_ports(b).direct, true), STATUS_OK);
     send_text(a, 0, "six");
     expect_text(b, "six");
     peers_close(a), peers_close(b);
@@ -584,7 +582,7 @@ static void a_dialler_that_was_reset_is_made_anew(void **state) {
     uint16_t port;
     int listener = raw_listener(&port);
     struct peers *a = open_with(hasty());
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", port, true), STATUS_OK);
     for (int i = 0; i < 3; i++) {
         struct pollfd ready = {.fd = listener, .events = POLLIN};
         if (poll(&ready, 1, 5000) == 1) reset(accept(listener, NULL, NULL));
@@ -688,7 +686,7 @@ static void a_link_may_be_hung_up_while_it_dials(void **state) {
     struct peers *a = open_with(small()), *b = open_with(small());
     for (int i = 0; i < 150; i++) {
         for (int link = 0; link < 3; link++) {
-            assert_int_equal(peers_dial(a, link, "127.0.0.1", link ? peers_ports(b) : one_port(1)), STATUS_OK);
+            assert_int_equal(peers_dial(a, link, "127.0.0.1", link ? peers_ports(b).direct : 1, true), STATUS_OK);
             send_text(a, link, "hello");
         }
         drain(b, i % 5);
@@ -929,34 +927,26 @@ static void the_queue_of_received_frames_is_bounded(void **state) {
     static uint8_t frame[60000];
     uint64_t accepted = 0;
     close(listener); /* nobody is there */
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", one_port(port)), STATUS_OK);
+    assert_int_equal(peers_dial(a, 0, "127.0.0.1", port, true), STATUS_OK);
     for (int i = 0; i < 100; i++) accepted += peers_send(a, 0, bytes_of(frame, sizeof frame)) == STATUS_OK;
     assert_int_equal(accepted, (1 << 20) / sizeof frame);
     peers_close(a);
 }
 
-static void broadcasts_go_to_a_port_of_their_own(void **state) {
+static void each_port_takes_both_kinds_of_connection(void **state) {
     (void)state;
-    struct peers *a = open_with(small()), *b = open_with(small()), *c = open_with(small());
-    assert_int_not_equal(peers_ports(c).direct, peers_ports(c).broadcast);
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", (struct peer_ports){peers_ports(b).direct, peers_ports(c).broadcast}), STATUS_OK);
-    await_event(a, PEER_UP, 0);
-    assert_int_equal(peers_broadcast(a, bytes_str("to all")), STATUS_OK);
-    expect_text(c, "to all");
-    send_text(a, 0, "to one");
-    expect_text(b, "to one");
-    peers_close(a);
-    peers_close(b);
-    peers_close(c);
-}
-
-static void a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other(void **state) {
-    (void)state;
-    struct peers *a = open_with(hasty()), *b = open_with(small());
-    assert_int_equal(peers_dial(a, 0, "127.0.0.1", (struct peer_ports){peers_ports(b).direct, 1}), STATUS_OK);
-    await_event(a, PEER_UP, 0);
-    assert_int_equal(peers_broadcast(a, bytes_str("to all")), STATUS_OK);
-    expect_text(b, "to all");
+    struct peers *a = open_with(small()), *b = open_with(small());
+    const uint16_t ports[] = {peers_ports(b).direct, peers_ports(b).broadcast};
+    assert_int_not_equal(ports[0], ports[1]);
+    for (int link = 0; link < 2; link++) {
+        assert_int_equal(peers_dial(a, link, "127.0.0.1", ports[link], true), STATUS_OK);
+        await_event(a, PEER_UP, link);
+        assert_int_equal(peers_broadcast(a, bytes_str("to all")), STATUS_OK);
+        expect_text(b, "to all");
+        send_text(a, link, "to one");
+        expect_text(b, "to one");
+        peers_hangup(a, link);
+    }
     peers_close(a);
     peers_close(b);
 }
@@ -1026,8 +1016,7 @@ int main(void) {
         cmocka_unit_test(a_refused_sender_hears_of_room),
         cmocka_unit_test(the_queue_of_received_frames_is_bounded),
         cmocka_unit_test(a_frame_tells_how_long_it_has_waited_for_the_consumer),
-        cmocka_unit_test(broadcasts_go_to_a_port_of_their_own),
-        cmocka_unit_test(a_peer_whose_broadcast_port_is_closed_gets_broadcasts_on_the_other),
+        cmocka_unit_test(each_port_takes_both_kinds_of_connection),
         cmocka_unit_test(no_frame_overtakes_the_one_that_the_consumer_handles),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
