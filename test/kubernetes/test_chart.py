@@ -125,13 +125,13 @@ def test_cluster_clients_reach_their_port(render):
      {6379, 6380, 7001, 11212}, {8001, 9443}, "http"),
     ({"tls": {"secret": "s", "only": True, "port": 6379}, "options": {"sentinel-tls-port": 26380}}, {6379, 26380}, {8443}, "https"),
     ({"tls": {"secret": "s", "only": True, "authClients": True}}, {6380}, {8443}, "http"),
-], ids=["values of 0.2.0", "options", "both", "only", "mutual"])
+], ids=["reused values", "options", "both", "only", "mutual"])
 def test_service_policy_and_probes_have_the_ports_of_the_pods(render, values, served, also_open, probed):
     objects = render({**values, "metrics": {"podMonitor": True}})
     [container], [scraped] = pod_of(objects)["containers"], objects["PodMonitor"]["spec"]["podMetricsEndpoints"]
     named = {port["name"]: port["containerPort"] for port in container["ports"]}
     service = render(values, kind="Service")[0]["spec"]["ports"]
-    assert {port["port"] for port in service} == {named.get(port["targetPort"], port["targetPort"]) for port in service} == served
+    assert {port["port"] for port in service} == {named[port["targetPort"]] for port in service} == served
     assert {port["port"] for port in objects["NetworkPolicy"]["spec"]["ingress"][0]["ports"]} == served | also_open
     assert named[scraped["port"]] in also_open and scraped.get("scheme", "http") == scraped["port"]
     assert probed in named and container["readinessProbe"]["httpGet"] == {"path": "/readyz", "port": probed, "scheme": probed.upper()}
@@ -211,10 +211,11 @@ def test_a_release_of_only_leaves_has_no_nodes(kube, render):
     assert {port["port"] for port in objects["NetworkPolicy"]["spec"]["ingress"][0]["ports"]} == {6380, 8443}
 
 
-def test_a_leaf_checks_its_clients_and_its_upstream_by_different_authorities(render):
-    values = {**EDGE, "leaves": {**EDGE["leaves"], "tls": True, "caSecret": "hub"}, "tls": {"secret": "s", "authClients": "yes"}}
+@pytest.mark.parametrize("checks_clients", ["yes", "no"])
+def test_a_leaf_checks_its_clients_and_its_upstream_by_different_authorities(render, checks_clients):
+    values = {**EDGE, "leaves": {**EDGE["leaves"], "tls": True, "caSecret": "hub"}, "tls": {"secret": "s", "authClients": checks_clients}}
     options = options_of(render(values), "Deployment")
-    assert options["tls-ca-cert-file"] == "/etc/anneal/tls/ca.crt"
+    assert options.get("tls-ca-cert-file") == {"yes": "/etc/anneal/tls/ca.crt", "no": None}[checks_clients]
     assert options["tls-client-ca-cert-file"] == "/etc/anneal/upstream-ca/ca.crt"
 
 

@@ -29,15 +29,13 @@
 {{- else if or $v.leaves.tls $v.tls.only }}
 {{- $options = dict "upstream" (printf "%s:%d" $service (int $v.tls.port)) "upstream-tls" true "tls-ca-cert-file" "/etc/anneal/tls/ca.crt" }}
 {{- end }}
-{{- /* An image of 0.3.0 knows only the first of these options. */}}
-{{- $authorities := ternary "tls-ca-cert-file" "tls-client-ca-cert-file" (eq (include "anneal.text" $v.tls.authClients) "no") }}
-{{- if $v.leaves.caSecret }}{{ $_ := set $options $authorities "/etc/anneal/upstream-ca/ca.crt" }}{{ end }}
+{{- if $v.leaves.caSecret }}{{ $_ := set $options "tls-client-ca-cert-file" "/etc/anneal/upstream-ca/ca.crt" }}{{ end }}
 {{- $_ := set $options "upstream-user" ($v.leaves.user | default "default") }}
 {{- $_ := set $options "upstream-password-file" "/etc/anneal/upstream/password" }}
 {{- toJson $options }}
 {{- end }}
 
-{{/* The arguments of a leaf, as a list of YAML. The images of earlier releases turn appendonly on. */}}
+{{/* The arguments of a leaf, as a list of YAML. The image of 0.5.0 turns appendonly on. */}}
 {{- define "anneal.leafArguments" -}}
 {{- $v := .Values }}
 {{- include "anneal.checkLeaves" $v }}

@@ -19,10 +19,10 @@ spec:
     {{- if $ports.redis }}
     - {name: redis, port: {{ int .Values.service.port }}, targetPort: redis}
     {{- end }}
-    {{- /* A target by name leaves out the pods that an upgrade has not given the port yet. Those of 0.2.0 have no name for memcached. */}}
+    {{- /* A target by name leaves out the pods that an upgrade has not given the port yet. */}}
     {{- range $name, $port := omit $ports "redis" "gossip" "http" "https" }}
     {{- if not (and $ports.redis (hasSuffix "-tls" $name) (eq (int $port) (int $.Values.service.port))) }}{{/* service.port keeps its meaning */}}
-    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ ternary $port $name (eq $name "memcached") }}}
+    - {name: {{ $name }}, port: {{ $port }}, targetPort: {{ $name }}}
     {{- end }}
     {{- end }}
 ---
