@@ -18,7 +18,7 @@ OPT     ?= -O2 -g1
 SAN     ?=
 WARN    := -Wall -Wextra -Wshadow -Wstrict-prototypes -Wmissing-prototypes -Wconversion -Werror$(if $(QUICK_BUILD),=implicit-function-declaration)
 # Debian packages to build and run the server; net/package/deps/nng.sh and parsers.sh add to them. Of "a,b" the first that Debian has is taken.
-SERVER_PACKAGES := gcc make xz-utils pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev libjansson-dev liblzf-dev \
+SERVER_PACKAGES := gcc make xz-utils pkgconf,pkg-config libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev libexpat1-dev liblzf-dev \
             libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev liblua5.1-0-dev
 VERSION := $(shell sed -n 's/^.define ANNEAL_VERSION "\(.*\)"/\1/p' core/version.h)
 comma   := ,
@@ -43,10 +43,10 @@ once     = $(eval $(1) := $$(2))$(2)
 library_file = $(if $(1),$(firstword $(wildcard $(addprefix $(1)/,lib/$(2) lib64/$(2) lib/*/$(2)))),$(filter /%,$(shell $(CC) -print-file-name=$(2))))
 # Lua's name for pkg-config and for its library.
 LUA     := lua5.1
-PKGS     = msgpack-c libsodium libxxhash liblz4 libzstd libcrypto expat jansson libllhttp yyjson
+PKGS     = msgpack-c libsodium libxxhash liblz4 libzstd libcrypto expat libllhttp yyjson
 # What the server needs, each with its Debian package.
 LIBRARIES = "msgpack-c:libmsgpack-c-dev of Debian 13" libsodium:libsodium-dev libxxhash:libxxhash-dev liblz4:liblz4-dev \
-            libzstd:libzstd-dev liblzf:liblzf-dev "libssl >= 3:libssl-dev" libcrypto:libssl-dev expat:libexpat1-dev jansson:libjansson-dev "libcurl >= 7.81:libcurl4-openssl-dev" libmicrohttpd:libmicrohttpd-dev \
+            libzstd:libzstd-dev liblzf:liblzf-dev "libssl >= 3:libssl-dev" libcrypto:libssl-dev expat:libexpat1-dev "libcurl >= 7.81:libcurl4-openssl-dev" libmicrohttpd:libmicrohttpd-dev \
             "libllhttp >= 9:libllhttp-dev of Debian 13" "yyjson >= 0.8:libyyjson-dev of Debian 13" \
             "$(LUA) = 5.1.5:liblua5.1-0-dev" $(if $(SAN)$(filter-out file,$(origin MALLOC)),,jemalloc:libjemalloc-dev)
 # libcurl is for object stores, libmicrohttpd for http-port, libssl for tls-port.

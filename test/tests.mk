@@ -3,8 +3,8 @@
 # Debian packages for make test. netbase gives a minimal system the name localhost.
 TEST_PACKAGES := git netbase libcmocka-dev iproute2 openssl python3 python3-pytest python3-pytest-xdist python3-redis redis-server redis-tools \
             memcached liburi-perl libmemcached-tools python3-pymemcache
-# And for the other tests.
-PACKAGES := $(TEST_PACKAGES) curl nginx-light
+# And for the other tests. libjansson-dev is for building 0.5.0.
+PACKAGES := $(TEST_PACKAGES) curl nginx-light libjansson-dev
 # test/deps/reference.sh says what lies here.
 REFERENCE := $(CURDIR)/build/reference
 PYTHON  = $(if $(shell ls build/reference/done 2>/dev/null),env PATH="$(REFERENCE)/bin:$$PATH" PYTHONPATH="$(REFERENCE)/python") /usr/bin/python3

@@ -20,10 +20,15 @@ static void print_summary(const struct inspect *i, const struct backup_reader *r
     if (r->cluster.len)
         inspect_print(i, "a backup of the cluster \"%.*s\", begun at %s\n", (int)r->cluster.len, (const char *)r->cluster.data, time);
     if (!r->error) inspect_print(i, "the backup is %s: %.*s\n", r->gaps ? "PARTIAL" : "whole", (int)text.len, (const char *)text.data);
-    if (i->json)
-        inspect_line(json_pack("{s:s, s:o, s:s, s:I, s:I, s:I}", "what", "summary", "cluster", inspect_json(buf_bytes(&r->cluster)),
-                               "began", time, "found", (json_int_t)i->found, "keys", (json_int_t)r->at.counts.keys, "revocations",
-                               (json_int_t)r->at.counts.revocations));
+    if (i->json) {
+        struct json line = json_new_about("summary");
+        json_add_bytes(line, "cluster", buf_bytes(&r->cluster));
+        json_add_text(line, "began", time);
+        json_add_number(line, "found", i->found);
+        json_add_number(line, "keys", r->at.counts.keys);
+        json_add_number(line, "revocations", r->at.counts.revocations);
+        json_print(line);
+    }
     buf_fini(&text);
 }
 

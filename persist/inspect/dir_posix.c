@@ -227,15 +227,23 @@ static const char *record_name(uint16_t kind) {
 
 static bool is_marker(uint16_t kind, struct bytes payload) { return kind == JOURNAL_MARKER_KIND && payload.len; }
 
+static struct json line_of_place(uint64_t offset, const char *kind, uint64_t bytes) {
+    struct json line = json_new();
+    json_add_number(line, "offset", offset);
+    json_add_text(line, "kind", kind);
+    json_add_number(line, "bytes", bytes);
+    return line;
+}
+
 static void print_record(const struct directory *d, uint16_t kind, struct bytes payload) {
     uint32_t shard;
     const char *name = is_marker(kind, payload) ? "group" : record_name(kind);
-    json_t *line = json_pack("{s:I, s:s, s:I}", "offset", (json_int_t)d->at, "kind", name, "bytes", (json_int_t)payload.len);
-    if (kind == RECORD_HEADER) json_object_set_new(line, "text", inspect_json(payload));
+    struct json line = line_of_place(d->at, name, payload.len);
+    if (kind == RECORD_HEADER) json_add_bytes(line, "text", payload);
     bool image = kind == RECORD_IMAGE || kind == RECORD_PIECE || kind == RECORD_LAST_PIECE;
     if (image && d->state.shards && state_image_shard(&d->state, payload, &shard))
-        json_object_set_new(line, "shard", json_integer(shard));
-    inspect_line(line);
+        json_add_number(line, "shard", shard);
+    json_print(line);
 }
 
 static void take_image(struct directory *d, uint16_t kind, struct bytes payload) {
@@ -271,7 +279,7 @@ static void note_damage(void *arg, uint64_t at, uint64_t len) {
     struct directory *d = arg;
     if (d->file->report.damaged <= 5)
         buf_printf(&d->file->places, "%sat %" PRIu64 " (%" PRIu64 " bytes)", d->file->places.len ? ", " : "", at, len);
-    if (d->print) inspect_line(json_pack("{s:I, s:s, s:I}", "offset", (json_int_t)at, "kind", "damage", "bytes", (json_int_t)len));
+    if (d->print) json_print(line_of_place(at, "damage", len));
     d->at = at + len;
 }
 
@@ -280,8 +288,7 @@ static void read_file(struct directory *d, struct file *f) {
     d->at = 0;
     f->status = journal_read(&d->port, f->name, take_record, note_damage, d, &f->report);
     if (f->report.torn_bytes) buf_printf(&f->places, "%s%" PRIu64 " bytes at its end", f->places.len ? ", " : "", f->report.torn_bytes);
-    if (f->report.torn_bytes && d->print)
-        inspect_line(json_pack("{s:I, s:s, s:I}", "offset", (json_int_t)d->at, "kind", "torn", "bytes", (json_int_t)f->report.torn_bytes));
+    if (f->report.torn_bytes && d->print) json_print(line_of_place(d->at, "torn", f->report.torn_bytes));
 }
 
 static void read_files(struct directory *d) {
@@ -299,16 +306,16 @@ static bool is_damaged(const struct file *f) {
 
 /* -------------------------------------------------------------------- list */
 
-static void describe(const struct file *f, json_t *line, struct buf *text) {
-    json_object_set_new(line, "records", json_object());
+static void describe(const struct file *f, struct json line, struct buf *text) {
+    struct json records = json_add_object(line, "records");
     for (uint16_t k = 1; k < RECORD_KINDS; k++) {
-        json_object_set_new(json_object_get(line, "records"), record_name(k), json_integer((json_int_t)f->records[k]));
+        json_add_number(records, record_name(k), f->records[k]);
         bool one = k == RECORD_IMAGE || k == RECORD_RESET || k == RECORD_PIECE || k == RECORD_LAST_PIECE;
         if (k != RECORD_HEADER && k != RECORD_END && f->records[k])
             buf_printf(text, ", %" PRIu64 " %s%s", f->records[k], record_name(k), one ? "s" : "");
     }
-    if (f->header) json_object_set_new(line, "header", inspect_json(bytes_str(f->header)));
-    if (f->places.len) json_object_set_new(line, "damaged", inspect_json(buf_bytes(&f->places)));
+    if (f->header) json_add_text(line, "header", f->header);
+    if (f->places.len) json_add_bytes(line, "damaged", buf_bytes(&f->places));
     if (f->places.len) buf_printf(text, ", damaged %.*s", (int)f->places.len, (const char *)f->places.data);
     if (f->status != STATUS_OK) buf_printf(text, ", %s", status_text(f->status));
 }
@@ -318,13 +325,15 @@ static void list_file(const struct directory *d, const struct file *f) {
     struct buf text = {0};
     char time[INSPECT_TIME_BYTES];
     inspect_time(time, f->changed_ms);
-    json_t *line =
-        json_pack("{s:s, s:s, s:I, s:s}", "what", names[f->kind], "file", f->name, "bytes", (json_int_t)f->size, "changed", time);
+    struct json line = json_new_about(names[f->kind]);
+    json_add_text(line, "file", f->name);
+    json_add_number(line, "bytes", f->size);
+    json_add_text(line, "changed", time);
     if (is_journal(f)) describe(f, line, &text);
     inspect_print(d->inspect, "%-*s %10" PRIu64 "  %s, %s%.*s%s\n", NAME_COLUMN, f->name, f->size, time, names[f->kind], (int)text.len,
                 text.data ? (char *)text.data : "", is_journal(f) && is_covered(d, f) ? ", covered by a checkpoint" : "");
-    if (d->inspect->json) json_incref(line), inspect_line(line);
-    json_decref(line);
+    if (d->inspect->json) json_print(line);
+    else json_free(line);
     buf_fini(&text);
 }
 
@@ -337,9 +346,13 @@ static enum inspect_exit list_all(struct directory *d) {
         damaged = damaged || is_damaged(&d->files[n]);
     }
     inspect_print(d->inspect, "%zu files, %" PRIu64 " bytes, of \"%s\"\n", d->count, bytes, d->header ? d->header : "?");
-    if (d->inspect->json)
-        inspect_line(json_pack("{s:s, s:I, s:I, s:o}", "what", "total", "files", (json_int_t)d->count, "bytes", (json_int_t)bytes,
-                               "header", d->header ? inspect_json(bytes_str(d->header)) : json_null()));
+    if (d->inspect->json) {
+        struct json line = json_new_about("total");
+        json_add_number(line, "files", d->count);
+        json_add_number(line, "bytes", bytes);
+        json_add_text(line, "header", d->header);
+        json_print(line);
+    }
     return damaged ? INSPECT_DAMAGED : INSPECT_WELL;
 }
 
@@ -436,11 +449,15 @@ static void print_summary(struct directory *d, const struct loss *loss) {
                     " of this node's own; peers can send the others again\n",
                     loss->mutations, loss->shards, d->own_loss.mutations);
     if (d->state.shards) inspect_print(i, "the state is %" PRIu64 " keys in %u shards\n", keys, d->state.shard_count);
-    if (i->json)
-        inspect_line(json_pack("{s:s, s:I, s:I, s:I, s:o, s:I, s:I}", "what", "summary", "records", (json_int_t)records, "bytes",
-                               (json_int_t)bytes, "found", (json_int_t)i->found, "keys",
-                               d->state.shards ? json_integer((json_int_t)keys) : json_null(), "lost_mutations",
-                               (json_int_t)loss->mutations, "lost_own_mutations", (json_int_t)d->own_loss.mutations));
+    if (!i->json) return;
+    struct json line = json_new_about("summary");
+    json_add_number(line, "records", records);
+    json_add_number(line, "bytes", bytes);
+    json_add_number(line, "found", i->found);
+    json_add_number_if(line, "keys", d->state.shards, keys);
+    json_add_number(line, "lost_mutations", loss->mutations);
+    json_add_number(line, "lost_own_mutations", d->own_loss.mutations);
+    json_print(line);
 }
 
 static enum inspect_exit verify(struct directory *d) {

@@ -6,13 +6,12 @@
 #ifndef ANNEAL_PERSIST_INSPECT_INSPECT_H
 #define ANNEAL_PERSIST_INSPECT_INSPECT_H
 
-#include <jansson.h>
-
 #include "core/keyring.h"
 #include "lattice/invalidation/purges.h"
 #include "lattice/shard.h"
 #include "lattice/values/past.h"
 #include "persist/disk/disk.h"
+#include "persist/inspect/json.h"
 #include "persist/replay.h"
 #include "persist/store/options.h"
 
@@ -48,14 +47,10 @@ enum inspect_exit inspect_backup(struct inspect *i);
 void inspect_problem(struct inspect *i, const char *object, const char *what, const char *cost);
 /* Prints a line for people. Prints nothing with --json. */
 void inspect_print(const struct inspect *i, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Prints a line of JSON and frees the value. */
-void inspect_line(json_t *value);
-/* The bytes as a JSON string if they are UTF-8, else as {"base64": "..."}. */
-json_t *inspect_json(struct bytes bytes);
-json_t *inspect_json_writer(struct replica_id writer);
+void inspect_add_writer(struct json to, const char *name, struct replica_id writer);
 /* {"node-incarnation": counter} for each counter that is not 0. */
-json_t *inspect_json_vclock(const struct replicas *replicas, const struct vclock *v);
-json_t *inspect_json_time(int64_t unix_ms);
+void inspect_add_vclock(struct json to, const char *name, const struct replicas *replicas, const struct vclock *v);
+void inspect_add_time(struct json to, const char *name, int64_t unix_ms);
 #define INSPECT_TIME_BYTES 32
 #define INSPECT_WRITER_BYTES 40
 void inspect_time(char out[INSPECT_TIME_BYTES], int64_t unix_ms); /* ISO 8601 */

@@ -188,30 +188,27 @@ static int by_name(const void *a, const void *b) {
     return bytes_compare(field_name(*(struct field *const *)a), field_name(*(struct field *const *)b));
 }
 
-static json_t *json_of(const struct shard *shard, enum key_type type, const struct field *field) {
+static void add_field(struct json list, const struct shard *shard, enum key_type type, const struct field *field) {
     struct scratch scratch;
-    json_t *name = inspect_json(field_name(field));
-    return type_table[type].read ? json_pack("[o, o]", name, inspect_json(field_text(shard, type, field, &scratch))) : name;
+    struct json to = type_table[type].read ? json_add_array(list, NULL) : list;
+    json_add_bytes(to, NULL, field_name(field));
+    if (type_table[type].read) json_add_bytes(to, NULL, field_text(shard, type, field, &scratch));
 }
 
 /* The items of a list, or the entries of a stream. */
-static json_t *items_of(const struct shard *shard, const struct key *key, enum key_type type) {
+static void add_items(struct json list, const struct shard *shard, const struct key *key, enum key_type type) {
     struct order_walk walk = order_walk(key_order(key, type), 0);
-    json_t *list = json_array();
-    for (const struct field *field; (field = order_next(&walk));) json_array_append_new(list, json_of(shard, type, field));
-    return list;
+    for (const struct field *field; (field = order_next(&walk));) add_field(list, shard, type, field);
 }
 
 /* The members of a set, or the fields and values of a hash, sorted by name. */
-static json_t *fields_of(const struct shard *shard, const struct key *key, enum key_type type) {
-    json_t *list = json_array();
+static void add_fields(struct json list, const struct shard *shard, const struct key *key, enum key_type type) {
     uint64_t count = key_field_count(key, type), got = 0;
     struct field **fields = mem_zero(count, sizeof *fields), *field;
     for (size_t at = 0; got < count && (field = key_field_next(key, type, &at));) fields[got++] = field;
     if (got) qsort(fields, got, sizeof *fields, by_name);
-    for (uint64_t n = 0; n < got; n++) json_array_append_new(list, json_of(shard, type, fields[n]));
+    for (uint64_t n = 0; n < got; n++) add_field(list, shard, type, fields[n]);
     mem_free(fields);
-    return list;
 }
 
 struct database_order state_order(const struct state *s) {
@@ -233,14 +230,16 @@ static void dump_key(const struct shard *shard, const struct key *key, const str
     if (database == DATABASE_SETTINGS) return;
     enum key_type type = key_type(shard, key);
     struct scratch scratch;
-    json_t *value = type == KEY_STRING         ? inspect_json(key_string(shard, key, &scratch))
-                    : type_table[type].in_runs ? items_of(shard, key, type)
-                                               : fields_of(shard, key, type);
-    json_t *line = json_pack("{s:o, s:s, s:o}", "key", inspect_json(database_shown(key_name(key))), "type", type_table[type].name, "value", value);
+    struct json line = json_new();
+    json_add_bytes(line, "key", database_shown(key_name(key)));
+    json_add_text(line, "type", type_table[type].name);
+    if (type == KEY_STRING) json_add_bytes(line, "value", key_string(shard, key, &scratch));
+    else if (type_table[type].in_runs) add_items(json_add_array(line, "value"), shard, key, type);
+    else add_fields(json_add_array(line, "value"), shard, key, type);
     unsigned number = database_selected(order, database);
-    if (number) json_object_set_new(line, "database", json_integer(number));
-    if (key_expiry(key) != EXPIRY_NEVER) json_object_set_new(line, "expires_at_ms", json_integer(key_expiry(key)));
-    inspect_line(line);
+    if (number) json_add_number(line, "database", number);
+    if (key_expiry(key) != EXPIRY_NEVER) json_add_signed(line, "expires_at_ms", key_expiry(key));
+    json_print(line);
 }
 
 static void dump_keys(const struct state *s, int64_t now_ms) {

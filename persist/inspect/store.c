@@ -47,7 +47,12 @@ static bool read_sites(struct inspect *i, struct sites *out) {
 static enum inspect_exit worse(enum inspect_exit a, enum inspect_exit b) { return a > b ? a : b; }
 
 static enum inspect_exit inspect_with_title(struct inspect *i, const char *group, const char *folder) {
-    if (*group && i->json) inspect_line(json_pack("{s:s, s:s, s:s}", "what", "group", "name", group, "folder", folder));
+    if (*group && i->json) {
+        struct json line = json_new_about("group");
+        json_add_text(line, "name", group);
+        json_add_text(line, "folder", folder);
+        json_print(line);
+    }
     if (*group) inspect_print(i, "group %s, in %s:\n", group, *folder ? folder : "the root");
     return inspect_site(i, folder, true);
 }

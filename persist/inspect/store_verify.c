@@ -520,9 +520,13 @@ static void print_loss(void *arg, struct replica_id writer, struct loss loss) {
     const struct reading *r = arg;
     char name[INSPECT_WRITER_BYTES];
     inspect_writer(name, writer);
-    if (r->inspect->json)
-        inspect_line(json_pack("{s:s, s:s, s:I, s:I}", "what", "loss", "writer", name, "mutations", (json_int_t)loss.mutations, "shards",
-                               (json_int_t)loss.shards));
+    if (r->inspect->json) {
+        struct json line = json_new_about("loss");
+        json_add_text(line, "writer", name);
+        json_add_number(line, "mutations", loss.mutations);
+        json_add_number(line, "shards", loss.shards);
+        json_print(line);
+    }
     inspect_print(r->inspect, "of writer %s %" PRIu64 " mutations in %u shards were stored and cannot be recovered from here\n", name,
                 loss.mutations, loss.shards);
 }
@@ -556,13 +560,16 @@ static void print_summary(struct reading *r) {
     else if (replayed)
         inspect_print(i, "the state is %" PRIu64 " keys in %u shards, from %" PRIu64 " segments\n", keys, c->shard_count, r->segments);
     if (!i->json) return;
-    json_t *line = json_pack("{s:s, s:I, s:I, s:I, s:I}", "what", "summary", "objects", (json_int_t)c->read_objects, "bytes",
-                             (json_int_t)c->read_bytes, "found", (json_int_t)i->found, "unopened", (json_int_t)sealed);
-    json_object_set_new(line, "keys", replayed && r->named ? json_integer((json_int_t)keys) : json_null());
-    json_object_set_new(line, "lost_mutations", replayed ? json_integer((json_int_t)loss.mutations) : json_null());
-    json_object_set_new(line, "manifest", manifest ? json_integer((json_int_t)manifest) : json_null());
-    json_object_set_new(line, "segments", json_integer((json_int_t)r->segments));
-    inspect_line(line);
+    struct json line = json_new_about("summary");
+    json_add_number(line, "objects", c->read_objects);
+    json_add_number(line, "bytes", c->read_bytes);
+    json_add_number(line, "found", i->found);
+    json_add_number(line, "unopened", sealed);
+    json_add_number_if(line, "keys", replayed && r->named, keys);
+    json_add_number_if(line, "lost_mutations", replayed, loss.mutations);
+    json_add_number_if(line, "manifest", manifest != 0, manifest);
+    json_add_number(line, "segments", r->segments);
+    json_print(line);
 }
 
 static enum inspect_exit refuse(struct inspect *i, const char *why) {

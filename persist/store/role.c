@@ -2,8 +2,8 @@
 #include "persist/store/role.h"
 
 #include <arpa/inet.h>
-#include <jansson.h>
 #include <time.h>
+#include <yyjson.h>
 
 #include "core/text.h"
 #include "persist/store/s3_answer.h"
@@ -84,13 +84,13 @@ static bool set_answer(const struct bytes fields[4], struct role_answer *out) {
 bool role_read_json(struct bytes body, struct role_answer *out) {
     static const char *const names[4] = {"AccessKeyId", "SecretAccessKey", "Token", "Expiration"};
     struct bytes fields[4];
-    json_t *root = body.len > 0 ? json_loadb((const char *)body.data, body.len, 0, NULL) : NULL;
+    yyjson_doc *doc = yyjson_read((const char *)body.data, body.len, 0);
     for (int i = 0; i < 4; i++) {
-        const char *value = json_string_value(json_object_get(root, names[i]));
-        fields[i] = bytes_str(value ? value : "");
+        yyjson_val *value = yyjson_obj_get(yyjson_doc_get_root(doc), names[i]);
+        fields[i] = yyjson_is_str(value) ? bytes_of(yyjson_get_str(value), yyjson_get_len(value)) : bytes_str("");
     }
     bool good = set_answer(fields, out);
-    json_decref(root);
+    yyjson_doc_free(doc);
     return good;
 }
 

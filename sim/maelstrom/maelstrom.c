@@ -103,13 +103,13 @@ static void start_node(struct maelstrom *m) {
 }
 
 /* A peer's number is its place in node_ids. All nodes get the same list. */
-static bool take_names(struct maelstrom *m, const json_t *id, const json_t *ids) {
+static bool take_names(struct maelstrom *m, yyjson_val *id, yyjson_val *ids) {
     struct bytes own, name;
-    size_t count = json_array_size(ids);
+    size_t count = yyjson_arr_size(ids);
     bool found = false;
     if (!text_of(id, &own) || count == 0 || count > NODES_MAX) return false;
     for (size_t i = 0; i < count; i++) {
-        if (!text_of(json_array_get(ids, i), &name)) return false;
+        if (!text_of(yyjson_arr_get(ids, i), &name)) return false;
         if (bytes_equal(own, name)) m->self = (uint32_t)i;
         found = found || bytes_equal(own, name);
     }
@@ -117,7 +117,7 @@ static bool take_names(struct maelstrom *m, const json_t *id, const json_t *ids)
     m->peers = mem_zero(count, sizeof *m->peers);
     m->peer_count = (uint32_t)count;
     for (size_t i = 0; i < count; i++)
-        if (text_of(json_array_get(ids, i), &name)) buf_put_bytes(&m->peers[i].name, name);
+        if (text_of(yyjson_arr_get(ids, i), &name)) buf_put_bytes(&m->peers[i].name, name);
     return true;
 }
 
@@ -134,7 +134,7 @@ static void take_early(struct maelstrom *m) {
 
 static void do_init(struct request *r) {
     struct maelstrom *m = r->m;
-    if (m->node || !take_names(m, json_object_get(r->body, "node_id"), json_object_get(r->body, "node_ids"))) {
+    if (m->node || !take_names(m, yyjson_obj_get(r->body, "node_id"), yyjson_obj_get(r->body, "node_ids"))) {
         COUNT(m, requests_malformed, "init");
         reply_error(r, ERROR_MALFORMED, m->node ? "init was here already" : "init wants a node_id, and node_ids with it among them");
         return;
@@ -160,7 +160,7 @@ static void keep_early(struct maelstrom *m, struct bytes line) {
 
 static void take_request(struct request *r, struct bytes type) {
     struct maelstrom *m = r->m;
-    if (json_object_get(r->body, "in_reply_to") || bytes_equal(type, bytes_str("error"))) {
+    if (yyjson_obj_get(r->body, "in_reply_to") || bytes_equal(type, bytes_str("error"))) {
         COUNT(m, replies, "a reply to nothing that was asked"); /* an answer could cause another, for ever */
     } else if (bytes_equal(type, bytes_str("init"))) {
         do_init(r);
@@ -184,14 +184,14 @@ static void take_frame(struct maelstrom *m, const struct request *r, bool hello)
     else peers_frame(m, peer, r->body);
 }
 
-static bool take_message(struct maelstrom *m, const json_t *message, struct bytes line) {
-    struct request r = {.m = m, .body = json_object_get(message, "body")};
+static bool take_message(struct maelstrom *m, yyjson_val *message, struct bytes line) {
+    struct request r = {.m = m, .body = yyjson_obj_get(message, "body")};
     struct bytes type;
-    if (!text_of(json_object_get(message, "src"), &r.src) || !text_of(json_object_get(message, "dest"), &r.dest)) return false;
-    const json_t *msg_id = json_object_get(r.body, "msg_id");
-    r.wants_reply = json_is_integer(msg_id);
-    r.msg_id = json_integer_value(msg_id);
-    if (!text_of(json_object_get(r.body, "type"), &type)) {
+    if (!text_of(yyjson_obj_get(message, "src"), &r.src) || !text_of(yyjson_obj_get(message, "dest"), &r.dest)) return false;
+    yyjson_val *msg_id = yyjson_obj_get(r.body, "msg_id");
+    r.wants_reply = yyjson_is_int(msg_id);
+    r.msg_id = yyjson_get_sint(msg_id);
+    if (!text_of(yyjson_obj_get(r.body, "type"), &type)) {
         reply_error(&r, ERROR_MALFORMED, "a body wants a type");
         return false;
     }
@@ -203,9 +203,10 @@ static bool take_message(struct maelstrom *m, const json_t *message, struct byte
 }
 
 static void take_line(struct maelstrom *m, struct bytes line) {
-    json_t *message = json_loadb((const char *)line.data, line.len, JSON_ALLOW_NUL, NULL);
-    if (!json_is_object(message) || !take_message(m, message, line)) COUNT(m, lines_malformed, "a line that is no message");
-    json_decref(message);
+    yyjson_doc *doc = text_parse(line);
+    yyjson_val *message = yyjson_doc_get_root(doc);
+    if (!yyjson_is_obj(message) || !take_message(m, message, line)) COUNT(m, lines_malformed, "a line that is no message");
+    yyjson_doc_free(doc);
 }
 
 /* ------------------------------------------------------------- in, out, time */

@@ -24,7 +24,8 @@
 struct asked {
     struct asked *next;
     struct buf src;
-    struct request request; /* has a reference to its body */
+    yyjson_doc *body;
+    struct request request; /* points into src and body */
     enum register_use use;
     struct connection connection;
     size_t replies; /* that are still to come */
@@ -69,7 +70,7 @@ static void drop(struct decided *d, struct asked **at) {
     *at = a->next;
     d->count--;
     connection_close(&a->connection);
-    json_decref(a->request.body);
+    yyjson_doc_free(a->body);
     buf_fini(&a->src);
     mem_free(a);
 }
@@ -88,7 +89,7 @@ void decided_close(struct maelstrom *m) {
 /* ----------------------------------------------------------------- requests */
 
 /* The words of a command are followed by JSON values. Equal values get equal texts, which have no 0 in them. */
-static void put(struct asked *a, const char *const words[3], const json_t *const values[3]) {
+static void put(struct asked *a, const char *const words[3], yyjson_val *const values[3]) {
     struct buf texts[3] = {{0}};
     const char *argv[6];
     size_t argc = 0;
@@ -103,22 +104,31 @@ static void put(struct asked *a, const char *const words[3], const json_t *const
     for (size_t i = 0; i < 3; i++) buf_fini(&texts[i]);
 }
 #define WORDS(...) ((const char *const[3]){__VA_ARGS__})
-#define VALUES(...) ((const json_t *const[3]){__VA_ARGS__})
+#define VALUES(...) ((yyjson_val *const[3]){__VA_ARGS__})
 
-static bool is_write(const json_t *op) { return json_string_value(json_array_get(op, 0))[0] == 'w'; }
+static bool is_write(yyjson_val *op) { return yyjson_get_str(yyjson_arr_get(op, 0))[0] == 'w'; }
 
-static void put_transaction(struct asked *a, const json_t *ops) {
+static void put_transaction(struct asked *a, yyjson_val *ops) {
     put(a, WORDS("MULTI"), VALUES(NULL));
-    for (size_t i = 0; i < json_array_size(ops); i++) {
-        const json_t *op = json_array_get(ops, i);
-        put(a, WORDS(is_write(op) ? "SET" : "GET"), VALUES(json_array_get(op, 1), is_write(op) ? json_array_get(op, 2) : NULL));
+    for (size_t i = 0; i < yyjson_arr_size(ops); i++) {
+        yyjson_val *op = yyjson_arr_get(ops, i);
+        put(a, WORDS(is_write(op) ? "SET" : "GET"), VALUES(yyjson_arr_get(op, 1), is_write(op) ? yyjson_arr_get(op, 2) : NULL));
     }
     put(a, WORDS("EXEC"), VALUES(NULL));
 }
 
+static yyjson_doc *copy_of(yyjson_val *value) {
+    struct buf text = {0};
+    text_put_json(&text, value);
+    yyjson_doc *copy = text_parse(buf_bytes(&text));
+    assert(copy);
+    buf_fini(&text);
+    return copy;
+}
+
 void decided_ask(struct request *r, enum register_use use) {
     struct decided *d = r->m->decided;
-    const json_t *key = json_object_get(r->body, "key");
+    yyjson_val *key = yyjson_obj_get(r->body, "key");
     if (d->count == ASKED_MAX) {
         reply_error(r, ERROR_UNAVAILABLE, "too many requests wait");
         return;
@@ -127,33 +137,34 @@ void decided_ask(struct request *r, enum register_use use) {
     *a = (struct asked){.next = d->first, .request = *r, .use = use};
     d->first = a;
     d->count++;
-    json_incref(r->body);
+    a->body = copy_of(r->body);
+    a->request.body = yyjson_doc_get_root(a->body);
     buf_put_bytes(&a->src, r->src);
     a->request.src = buf_bytes(&a->src);
     connection_open(&a->connection, &d->worker, 0);
     if (use == REGISTER_READ) put(a, WORDS("GET"), VALUES(key));
-    if (use == REGISTER_WRITE) put(a, WORDS("SET"), VALUES(key, json_object_get(r->body, "value")));
+    if (use == REGISTER_WRITE) put(a, WORDS("SET"), VALUES(key, yyjson_obj_get(r->body, "value")));
     if (use == REGISTER_CAS)
-        put(a, WORDS("EVAL", COMPARE, "1"), VALUES(key, json_object_get(r->body, "from"), json_object_get(r->body, "to")));
-    if (use == REGISTER_TXN) put_transaction(a, json_object_get(r->body, "txn"));
+        put(a, WORDS("EVAL", COMPARE, "1"), VALUES(key, yyjson_obj_get(r->body, "from"), yyjson_obj_get(r->body, "to")));
+    if (use == REGISTER_TXN) put_transaction(a, yyjson_obj_get(r->body, "txn"));
 }
 
 /* ------------------------------------------------------------------ replies */
 
 static void reply_transaction(struct request *r, struct bytes reply) {
-    const json_t *ops = json_object_get(r->body, "txn");
+    yyjson_val *ops = yyjson_obj_get(r->body, "txn");
     struct buf *out = &r->m->out;
     struct bytes value;
     reply_begin(r, "txn_ok");
     reply_field(r, "txn");
     buf_put_byte(out, '[');
     for (size_t i = 0; text_next_of_reply(&reply, &value); i++) {
-        const json_t *op = json_array_get(ops, i);
+        yyjson_val *op = yyjson_arr_get(ops, i);
         buf_printf(out, "%s[\"%c\",", i ? "," : "", is_write(op) ? 'w' : 'r');
-        text_put_json(out, json_array_get(op, 1));
+        text_put_json(out, yyjson_arr_get(op, 1));
         buf_put_byte(out, ',');
         if (is_write(op))
-            text_put_json(out, json_array_get(op, 2));
+            text_put_json(out, yyjson_arr_get(op, 2));
         else
             buf_put_bytes(out, value.data ? value : bytes_str("null"));
         buf_put_byte(out, ']');

@@ -22,15 +22,11 @@
 #define FRAMES_WAIT_BYTES (4u << 20) /* frames are refused when this much output waits */
 
 static void put_head(struct maelstrom *m, int peer, const char *type) {
-    json_t *src = json_stringn((char *)m->peers[m->self].name.data, m->peers[m->self].name.len);
-    json_t *dest = json_stringn((char *)m->peers[peer].name.data, m->peers[peer].name.len);
     buf_put_str(&m->out, "{\"src\":");
-    text_put_json(&m->out, src);
+    text_put_string(&m->out, buf_bytes(&m->peers[m->self].name));
     buf_put_str(&m->out, ",\"dest\":");
-    text_put_json(&m->out, dest);
+    text_put_string(&m->out, buf_bytes(&m->peers[peer].name));
     buf_printf(&m->out, ",\"body\":{\"type\":\"%s\"", type);
-    json_decref(src);
-    json_decref(dest);
 }
 
 /* ----------------------------------------------------------------- the port */
@@ -118,10 +114,10 @@ void peers_hello(struct maelstrom *m, int peer) {
     heard(m, peer);
 }
 
-void peers_frame(struct maelstrom *m, int peer, const json_t *body) {
+void peers_frame(struct maelstrom *m, int peer, yyjson_val *body) {
     struct bytes text;
     struct buf frame = {0};
-    if (!text_of(json_object_get(body, "frame"), &text)) text = (struct bytes){0};
+    if (!text_of(yyjson_obj_get(body, "frame"), &text)) text = (struct bytes){0};
     buf_reserve(&frame, text.len / 4 * 3 + 3);
     bool decodes = text.len && sodium_base642bin(frame.data, frame.cap, (const char *)text.data, text.len, NULL, &frame.len, NULL,
                                                  sodium_base64_VARIANT_ORIGINAL) == 0;

@@ -2,7 +2,7 @@
 #ifndef ANNEAL_SIM_MAELSTROM_STATE_H
 #define ANNEAL_SIM_MAELSTROM_STATE_H
 
-#include <jansson.h>
+#include <yyjson.h>
 
 #include "net/engine/command.h"
 #include "net/node/node.h"
@@ -50,7 +50,7 @@ struct link {
 /* A read without a key, which waits until the workload is known. */
 struct waiting_read {
     struct buf src;
-    json_int_t msg_id;
+    int64_t msg_id;
     int64_t deadline_us;
 };
 #define WAITING_MAX 256u
@@ -85,9 +85,9 @@ struct maelstrom {
 
 struct request {
     struct maelstrom *m;
-    json_t *body;
+    yyjson_val *body;
     struct bytes src, dest;
-    json_int_t msg_id;
+    int64_t msg_id;
     bool wants_reply; /* whether it has a msg_id */
 };
 
@@ -95,10 +95,12 @@ struct request {
 void maelstrom_count(struct maelstrom *m, uint64_t *counter, const char *what);
 #define COUNT(m, counter, what) maelstrom_count(m, &(m)->counter, what)
 
-/* maelstrom_text.c: writes JSON. A reply is {type, in_reply_to}, and the fields that are written between reply_begin and reply_end. */
-void text_put_json(struct buf *out, const json_t *value);      /* keys stay in their order */
-void text_put_canonical(struct buf *out, const json_t *value); /* keys are sorted, so equal values have equal texts */
-bool text_of(const json_t *value, struct bytes *out);          /* *out points into value; false if it is no string */
+/* maelstrom_text.c: reads and writes JSON. A reply is {type, in_reply_to}, and the fields that are written between reply_begin and reply_end. */
+yyjson_doc *text_parse(struct bytes line); /* NULL: it is no JSON, is nested too deeply, or has an integer that is no int64_t */
+void text_put_string(struct buf *out, struct bytes text);
+void text_put_json(struct buf *out, yyjson_val *value);      /* keys stay in their order */
+void text_put_canonical(struct buf *out, yyjson_val *value); /* keys are sorted, so equal values have equal texts */
+bool text_of(yyjson_val *value, struct bytes *out);          /* *out points into value; false if it is no string */
 /* Takes the next text from a RESP reply, also out of arrays. Returns false at its end. For a null, out->data is NULL. */
 bool text_next_of_reply(struct bytes *reply, struct bytes *out);
 void reply_begin(struct request *r, const char *type);
@@ -112,7 +114,7 @@ void peers_quiet(struct maelstrom *m); /* at init */
 void peers_known(struct maelstrom *m); /* a client's request proves that Maelstrom knows all nodes */
 struct transport_port peers_port(struct maelstrom *m);
 int peers_find(const struct maelstrom *m, struct bytes name); /* -1: none */
-void peers_frame(struct maelstrom *m, int peer, const json_t *body);
+void peers_frame(struct maelstrom *m, int peer, yyjson_val *body);
 int64_t peers_heartbeat_ms(const struct maelstrom *m);
 void peers_hello(struct maelstrom *m, int peer);
 int64_t peers_tick(struct maelstrom *m, struct now now); /* returns when to call it again */
@@ -120,12 +122,12 @@ void peers_room(struct maelstrom *m);
 
 /* maelstrom_store.c: the data, kept by shipped commands. If a command is refused, returns false, and *error has the reason without a 0 at
  * the end. */
-bool store_add(struct maelstrom *m, enum maelstrom_kind kind, const json_t *member, struct buf *error);
-bool store_increment(struct maelstrom *m, json_int_t delta, struct buf *error);
+bool store_add(struct maelstrom *m, enum maelstrom_kind kind, yyjson_val *member, struct buf *error);
+bool store_increment(struct maelstrom *m, int64_t delta, struct buf *error);
 void store_read(struct maelstrom *m, enum maelstrom_kind kind, struct buf *out); /* as JSON */
-bool store_get(struct maelstrom *m, const json_t *key, struct buf *out);         /* false: no such key */
+bool store_get(struct maelstrom *m, yyjson_val *key, struct buf *out);         /* false: no such key */
 /* Writes `count` pairs of a key and a value, all or none of them. */
-bool store_set(struct maelstrom *m, const json_t *const *pairs, size_t count, struct buf *error);
+bool store_set(struct maelstrom *m, yyjson_val *const *pairs, size_t count, struct buf *error);
 /* Finds out from the data, which peers may have written, which workload runs. */
 enum maelstrom_kind store_kind(struct maelstrom *m);
 

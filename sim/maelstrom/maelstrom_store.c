@@ -28,7 +28,7 @@ static bool succeeds(struct maelstrom *m, const struct bytes *argv, size_t argc,
 
 /* ------------------------------------------------------------ sets, counter */
 
-bool store_add(struct maelstrom *m, enum maelstrom_kind kind, const json_t *member, struct buf *error) {
+bool store_add(struct maelstrom *m, enum maelstrom_kind kind, yyjson_val *member, struct buf *error) {
     struct buf text = {0};
     text_put_canonical(&text, member);
     bool added = succeeds(m, (struct bytes[]){bytes_str("SADD"), key_of(kind), buf_bytes(&text)}, 3, error);
@@ -36,7 +36,7 @@ bool store_add(struct maelstrom *m, enum maelstrom_kind kind, const json_t *memb
     return added;
 }
 
-bool store_increment(struct maelstrom *m, json_int_t delta, struct buf *error) {
+bool store_increment(struct maelstrom *m, int64_t delta, struct buf *error) {
     char text[24];
     struct bytes by = bytes_of(text, bytes_from_i64(delta, text));
     return succeeds(m, (struct bytes[]){bytes_str("INCRBY"), key_of(KIND_COUNTER), by}, 3, error);
@@ -79,12 +79,12 @@ enum maelstrom_kind store_kind(struct maelstrom *m) {
 
 /* ---------------------------------------------------------------- registers */
 
-static void put_register(struct buf *out, const json_t *key) {
+static void put_register(struct buf *out, yyjson_val *key) {
     buf_put_str(out, "{register}");
     text_put_canonical(out, key);
 }
 
-bool store_get(struct maelstrom *m, const json_t *key, struct buf *out) {
+bool store_get(struct maelstrom *m, yyjson_val *key, struct buf *out) {
     struct buf name = {0};
     put_register(&name, key);
     struct buf reply = run(m, (struct bytes[]){bytes_str("GET"), buf_bytes(&name)}, 2);
@@ -96,7 +96,7 @@ bool store_get(struct maelstrom *m, const json_t *key, struct buf *out) {
     return there;
 }
 
-bool store_set(struct maelstrom *m, const json_t *const *pairs, size_t count, struct buf *error) {
+bool store_set(struct maelstrom *m, yyjson_val *const *pairs, size_t count, struct buf *error) {
     struct buf *texts = mem_zero(2 * count, sizeof *texts);
     struct bytes *argv = mem_zero(2 * count + 1, sizeof *argv);
     argv[0] = bytes_str("MSET");

@@ -35,7 +35,7 @@ static void learn(struct maelstrom *m, enum maelstrom_kind kind) {
 /* ------------------------------------------------------------ echo, generate */
 
 static void do_echo(struct request *r) {
-    json_t *value = json_object_get(r->body, "echo");
+    yyjson_val *value = yyjson_obj_get(r->body, "echo");
     if (!value) {
         malformed(r, "echo wants a field echo");
         return;
@@ -62,7 +62,7 @@ static void do_generate(struct request *r) {
 /* ------------------------------------------------------------- sets, counter */
 
 static void do_topology(struct request *r) {
-    if (!json_is_object(json_object_get(r->body, "topology"))) {
+    if (!yyjson_is_obj(yyjson_obj_get(r->body, "topology"))) {
         malformed(r, "topology wants an object topology");
         return;
     }
@@ -71,7 +71,7 @@ static void do_topology(struct request *r) {
 }
 
 static void do_broadcast(struct request *r) {
-    json_t *message = json_object_get(r->body, "message");
+    yyjson_val *message = yyjson_obj_get(r->body, "message");
     struct buf error = {0};
     if (!message) {
         malformed(r, "broadcast wants a field message");
@@ -82,14 +82,14 @@ static void do_broadcast(struct request *r) {
 }
 
 static void do_add(struct request *r) {
-    json_t *element = json_object_get(r->body, "element"), *delta = json_object_get(r->body, "delta");
+    yyjson_val *element = yyjson_obj_get(r->body, "element"), *delta = yyjson_obj_get(r->body, "delta");
     struct buf error = {0};
     if (element && !delta) {
         learn(r->m, KIND_SET);
         done(r, store_add(r->m, KIND_SET, element, &error), "add_ok", &error);
-    } else if (json_is_integer(delta) && !element) {
+    } else if (yyjson_is_int(delta) && !element) {
         learn(r->m, KIND_COUNTER);
-        done(r, store_increment(r->m, json_integer_value(delta), &error), "add_ok", &error);
+        done(r, store_increment(r->m, yyjson_get_sint(delta), &error), "add_ok", &error);
     } else {
         malformed(r, "add wants either an element or an integer delta");
     }
@@ -97,7 +97,7 @@ static void do_add(struct request *r) {
 
 /* ---------------------------------------------------------------- registers */
 
-static void read_register(struct request *r, const json_t *key) {
+static void read_register(struct request *r, yyjson_val *key) {
     struct buf value = {0};
     if (!store_get(r->m, key, &value)) {
         reply_error(r, ERROR_NO_KEY, "no such key here");
@@ -111,7 +111,7 @@ static void read_register(struct request *r, const json_t *key) {
 }
 
 static void do_write(struct request *r) {
-    const json_t *pair[] = {json_object_get(r->body, "key"), json_object_get(r->body, "value")};
+    yyjson_val *pair[] = {yyjson_obj_get(r->body, "key"), yyjson_obj_get(r->body, "value")};
     struct buf error = {0};
     if (pair[0] && pair[1] && r->m->decided) decided_ask(r, REGISTER_WRITE);
     else if (pair[0] && pair[1]) done(r, store_set(r->m, pair, 1, &error), "write_ok", &error);
@@ -120,7 +120,7 @@ static void do_write(struct request *r) {
 
 static void do_cas(struct request *r) {
     if (r->m->decided) {
-        if (json_object_get(r->body, "key") && json_object_get(r->body, "from") && json_object_get(r->body, "to")) decided_ask(r, REGISTER_CAS);
+        if (yyjson_obj_get(r->body, "key") && yyjson_obj_get(r->body, "from") && yyjson_obj_get(r->body, "to")) decided_ask(r, REGISTER_CAS);
         else malformed(r, "cas wants a key, from and to");
         return;
     }
@@ -132,36 +132,36 @@ static void do_cas(struct request *r) {
 
 struct txn {
     struct request *r;
-    json_t *ops;
-    const json_t **pairs; /* the writes so far: keys and values, in order */
+    yyjson_val *ops;
+    yyjson_val **pairs; /* the writes so far: keys and values, in order */
     size_t writes;
 };
 
-static bool op_is(const json_t *op, const char *name) {
+static bool op_is(yyjson_val *op, const char *name) {
     struct bytes text;
-    return text_of(json_array_get(op, 0), &text) && bytes_equal(text, bytes_str(name));
+    return text_of(yyjson_arr_get(op, 0), &text) && bytes_equal(text, bytes_str(name));
 }
 
-static const char *txn_fault(const json_t *ops) {
-    if (!json_is_array(ops) || json_array_size(ops) > TXN_OPS_MAX) return "txn wants an array of at most 1024 operations";
-    for (size_t i = 0; i < json_array_size(ops); i++) {
-        const json_t *op = json_array_get(ops, i);
+static const char *txn_fault(yyjson_val *ops) {
+    if (!yyjson_is_arr(ops) || yyjson_arr_size(ops) > TXN_OPS_MAX) return "txn wants an array of at most 1024 operations";
+    for (size_t i = 0; i < yyjson_arr_size(ops); i++) {
+        yyjson_val *op = yyjson_arr_get(ops, i);
         bool known = op_is(op, "r") || op_is(op, "w");
-        if (json_array_size(op) != 3 || !known) return "an operation is [\"r\", key, null] or [\"w\", key, value]";
+        if (yyjson_arr_size(op) != 3 || !known) return "an operation is [\"r\", key, null] or [\"w\", key, value]";
     }
     return NULL;
 }
 
-static void txn_write(struct txn *t, const json_t *op) {
-    t->pairs[2 * t->writes] = json_array_get(op, 1);
-    t->pairs[2 * t->writes + 1] = json_array_get(op, 2);
+static void txn_write(struct txn *t, yyjson_val *op) {
+    t->pairs[2 * t->writes] = yyjson_arr_get(op, 1);
+    t->pairs[2 * t->writes + 1] = yyjson_arr_get(op, 2);
     t->writes++;
 }
 
 /* A read returns the last write of its own transaction, if there is one. */
-static void txn_read(struct txn *t, const json_t *key, struct buf *out) {
+static void txn_read(struct txn *t, yyjson_val *key, struct buf *out) {
     for (size_t i = t->writes; i > 0; i--)
-        if (json_equal(t->pairs[2 * i - 2], key)) {
+        if (yyjson_equals(t->pairs[2 * i - 2], key)) {
             text_put_json(out, t->pairs[2 * i - 1]);
             return;
         }
@@ -169,17 +169,17 @@ static void txn_read(struct txn *t, const json_t *key, struct buf *out) {
 }
 
 static void txn_run(struct txn *t, struct buf *result) {
-    for (size_t i = 0; i < json_array_size(t->ops); i++) {
-        const json_t *op = json_array_get(t->ops, i);
+    for (size_t i = 0; i < yyjson_arr_size(t->ops); i++) {
+        yyjson_val *op = yyjson_arr_get(t->ops, i);
         if (i) buf_put_byte(result, ',');
         if (op_is(op, "w")) {
             txn_write(t, op);
             text_put_json(result, op);
         } else {
             buf_put_str(result, "[\"r\",");
-            text_put_json(result, json_array_get(op, 1));
+            text_put_json(result, yyjson_arr_get(op, 1));
             buf_put_byte(result, ',');
-            txn_read(t, json_array_get(op, 1), result);
+            txn_read(t, yyjson_arr_get(op, 1), result);
             buf_put_byte(result, ']');
         }
     }
@@ -187,7 +187,7 @@ static void txn_run(struct txn *t, struct buf *result) {
 
 /* The transaction is atomic, because no other request runs between its reads and the one MSET. */
 static void do_txn(struct request *r) {
-    struct txn t = {.r = r, .ops = json_object_get(r->body, "txn")};
+    struct txn t = {.r = r, .ops = yyjson_obj_get(r->body, "txn")};
     struct buf result = {0}, error = {0};
     const char *fault = txn_fault(t.ops);
     if (fault) {
@@ -198,7 +198,7 @@ static void do_txn(struct request *r) {
         decided_ask(r, REGISTER_TXN);
         return;
     }
-    t.pairs = mem_zero(2 * json_array_size(t.ops) + 1, sizeof *t.pairs);
+    t.pairs = mem_zero(2 * yyjson_arr_size(t.ops) + 1, sizeof *t.pairs);
     txn_run(&t, &result);
     if (t.writes && !store_set(r->m, t.pairs, t.writes, &error)) {
         refused(r, &error);
@@ -237,7 +237,7 @@ static void read_guess(struct request *r) {
 
 static void do_read(struct request *r) {
     struct maelstrom *m = r->m;
-    const json_t *key = json_object_get(r->body, "key");
+    yyjson_val *key = yyjson_obj_get(r->body, "key");
     if (key && m->decided) {
         decided_ask(r, REGISTER_READ);
     } else if (key) {
@@ -286,7 +286,7 @@ bool work_request(struct request *r) {
 #undef X
     };
     struct bytes type;
-    if (!text_of(json_object_get(r->body, "type"), &type)) return false;
+    if (!text_of(yyjson_obj_get(r->body, "type"), &type)) return false;
     for (size_t i = 0; i < sizeof table / sizeof *table; i++) {
         if (!bytes_equal(type, bytes_str(table[i].type))) continue;
         table[i].run(r);

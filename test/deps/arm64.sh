@@ -17,7 +17,7 @@ trap 'rm -rf "$root/apt"' EXIT
 echo "unpacking libraries for arm64 into $1"
 private_apt "$root/apt" arm64 update
 private_apt "$root/apt" arm64 install -y --download-only --no-install-recommends libc6-dev libsodium-dev libxxhash-dev liblz4-dev libzstd-dev \
-    libexpat1-dev libjansson-dev liblzf-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev libcmocka-dev >/dev/null
+    libexpat1-dev liblzf-dev libssl-dev libcurl4-openssl-dev libmicrohttpd-dev libjemalloc-dev libcmocka-dev >/dev/null
 # This would pull in readline.
 (cd "$root/apt/cache/archives" && private_apt "$root/apt" arm64 download liblua5.1-0-dev)
 for deb in "$root"/apt/cache/archives/*.deb; do dpkg -x "$deb" "$root"; done

@@ -24,9 +24,9 @@ struct world {
 
 static const char *const names[] = {"n0", "n1", "c0", "n7"};
 
-static json_t *parse(struct bytes line, size_t flags) { return json_loadb((const char *)line.data, line.len, JSON_ALLOW_NUL | flags, NULL); }
+static yyjson_val *body_of(yyjson_doc *message) { return yyjson_obj_get(yyjson_doc_get_root(message), "body"); }
 
-static bool text_is(const json_t *value, const char *text) {
+static bool text_is(yyjson_val *value, const char *text) {
     struct bytes is;
     return text_of(value, &is) && bytes_equal(is, bytes_str(text));
 }
@@ -34,64 +34,64 @@ static bool text_is(const json_t *value, const char *text) {
 /* ------------------------------------------------------------------ answers */
 
 /* By the protocol, a message gets no reply if it has no msg_id, is itself a reply or a frame, or is addressed to another node. */
-static bool wants_reply(const struct site *s, const json_t *message) {
-    const json_t *body = json_object_get(message, "body"), *type = json_object_get(body, "type"), *dest = json_object_get(message, "dest");
+static bool wants_reply(const struct site *s, yyjson_val *message) {
+    yyjson_val *body = yyjson_obj_get(message, "body"), *type = yyjson_obj_get(body, "type"), *dest = yyjson_obj_get(message, "dest");
     struct bytes to;
-    if (!json_is_string(json_object_get(message, "src")) || !text_of(dest, &to) || !json_is_integer(json_object_get(body, "msg_id"))) return false;
-    if (!json_is_string(type)) return true;
-    if (text_is(type, "anneal") || text_is(type, "anneal_hello") || text_is(type, "error") || json_object_get(body, "in_reply_to")) return false;
+    if (!yyjson_is_str(yyjson_obj_get(message, "src")) || !text_of(dest, &to) || !yyjson_is_int(yyjson_obj_get(body, "msg_id"))) return false;
+    if (!yyjson_is_str(type)) return true;
+    if (text_is(type, "anneal") || text_is(type, "anneal_hello") || text_is(type, "error") || yyjson_obj_get(body, "in_reply_to")) return false;
     return text_is(type, "init") || !s->m->node || bytes_equal(to, buf_bytes(&s->m->peers[s->m->self].name));
 }
 
-static bool may_wait(const json_t *message) {
-    const json_t *body = json_object_get(message, "body");
-    return text_is(json_object_get(body, "type"), "read") && !json_object_get(body, "key");
+static bool may_wait(yyjson_val *message) {
+    yyjson_val *body = yyjson_obj_get(message, "body");
+    return text_is(yyjson_obj_get(body, "type"), "read") && !yyjson_obj_get(body, "key");
 }
 
-static void check_error(const json_t *body) {
-    static const json_int_t codes[] = {ERROR_NOT_SUPPORTED, ERROR_UNAVAILABLE, ERROR_MALFORMED, ERROR_ABORT, ERROR_NO_KEY};
-    json_int_t code = json_integer_value(json_object_get(body, "code"));
+static void check_error(yyjson_val *body) {
+    static const int64_t codes[] = {ERROR_NOT_SUPPORTED, ERROR_UNAVAILABLE, ERROR_MALFORMED, ERROR_ABORT, ERROR_NO_KEY};
+    int64_t code = yyjson_get_sint(yyjson_obj_get(body, "code"));
     bool known = false;
     for (size_t i = 0; i < sizeof codes / sizeof *codes; i++) known = known || code == codes[i];
     CHECK(known);
-    CHECK(json_string_length(json_object_get(body, "text")) > 0);
+    CHECK(yyjson_get_len(yyjson_obj_get(body, "text")) > 0);
 }
 
 /* `asked` is the request, or NULL if the reply is to a read that waited. */
-static void check_reply(const json_t *reply, const json_t *asked) {
-    const json_t *body = json_object_get(reply, "body"), *type = json_object_get(body, "type");
-    const json_t *question = json_object_get(asked, "body");
+static void check_reply(yyjson_val *reply, yyjson_val *asked) {
+    yyjson_val *body = yyjson_obj_get(reply, "body"), *type = yyjson_obj_get(body, "type");
+    yyjson_val *question = yyjson_obj_get(asked, "body");
     struct bytes want, is;
-    CHECK(json_is_number(json_object_get(body, "in_reply_to")));
+    CHECK(yyjson_is_num(yyjson_obj_get(body, "in_reply_to")));
     if (!asked) {
         CHECK(text_is(type, "read_ok"));
         return;
     }
-    CHECK(json_equal(json_object_get(reply, "dest"), json_object_get(asked, "src")));
-    CHECK(json_is_real(json_object_get(body, "in_reply_to")) || json_equal(json_object_get(body, "in_reply_to"), json_object_get(question, "msg_id")));
+    CHECK(yyjson_equals(yyjson_obj_get(reply, "dest"), yyjson_obj_get(asked, "src")));
+    CHECK(yyjson_equals(yyjson_obj_get(body, "in_reply_to"), yyjson_obj_get(question, "msg_id")));
     if (text_is(type, "error")) {
         check_error(body);
         return;
     }
-    CHECK(text_of(json_object_get(question, "type"), &want) && text_of(type, &is));
+    CHECK(text_of(yyjson_obj_get(question, "type"), &want) && text_of(type, &is));
     CHECK(is.len == want.len + 3 && memcmp(is.data, want.data, want.len) == 0 && memcmp(is.data + want.len, "_ok", 3) == 0);
-    if (text_is(type, "echo_ok")) CHECK(json_equal(json_object_get(body, "echo"), json_object_get(question, "echo")));
+    if (text_is(type, "echo_ok")) CHECK(yyjson_equals(yyjson_obj_get(body, "echo"), yyjson_obj_get(question, "echo")));
 }
 
 /* Takes one line of a node's output. Returns true if it is a reply. If `reply` is not NULL, the caller gets the reply there, and releases
  * it. */
-static bool take_said(struct world *w, struct site *s, struct bytes line, const json_t *asked, json_t **reply) {
-    json_t *said = parse(line, 0);
-    if (!said) said = parse(line, JSON_DECODE_INT_AS_REAL); /* the sum of two counters can be too big for jansson */
-    const json_t *type = json_object_get(json_object_get(said, "body"), "type");
+static bool take_said(struct world *w, struct site *s, struct bytes line, yyjson_val *asked, yyjson_doc **reply) {
+    yyjson_doc *doc = yyjson_read((const char *)line.data, line.len, 0); /* the sum of two counters can be too big for text_parse */
+    yyjson_val *said = yyjson_doc_get_root(doc);
+    yyjson_val *type = yyjson_obj_get(yyjson_obj_get(said, "body"), "type");
     bool frame = text_is(type, "anneal") || text_is(type, "anneal_hello");
     fuzz_show("<-", line);
-    CHECK(json_is_object(said));
-    CHECK(json_is_string(json_object_get(said, "src")));
+    CHECK(yyjson_is_obj(said));
+    CHECK(yyjson_is_str(yyjson_obj_get(said, "src")));
     if (frame) {
         struct bytes to;
         CHECK(s->m->node);
-        CHECK(text_of(json_object_get(said, "dest"), &to) && peers_find(s->m, to) >= 0);
+        CHECK(text_of(yyjson_obj_get(said, "dest"), &to) && peers_find(s->m, to) >= 0);
         for (int i = 0; i < SITES; i++)
             if (bytes_equal(to, bytes_str(names[i])) && w->sites[i].mail.len < MAIL_BYTES_MAX) {
                 buf_put_bytes(&w->sites[i].mail, line);
@@ -100,13 +100,13 @@ static bool take_said(struct world *w, struct site *s, struct bytes line, const 
     } else {
         check_reply(said, asked);
     }
-    if (reply && !frame) *reply = said;
-    else json_decref(said);
+    if (reply && !frame) *reply = doc;
+    else yyjson_doc_free(doc);
     return !frame;
 }
 
 /* Takes all output of a node. Returns the number of replies. */
-static unsigned take_output(struct world *w, struct site *s, const json_t *asked, json_t **reply) {
+static unsigned take_output(struct world *w, struct site *s, yyjson_val *asked, yyjson_doc **reply) {
     unsigned replies = 0;
     for (struct buf *out = maelstrom_output(s->m); out->len;) {
         struct buf said = *out;
@@ -128,20 +128,22 @@ static unsigned take_output(struct world *w, struct site *s, const json_t *asked
 /* --------------------------------------------------------------------- lines */
 
 /* Passes the node a line that ends with `bytes`. If `reply` is not NULL, the caller gets the reply there, if any, and must release it. */
-static void give_line(struct world *w, struct site *s, struct bytes bytes, json_t **reply) {
+static void give_line(struct world *w, struct site *s, struct bytes bytes, yyjson_doc **reply) {
     struct buf line = s->line;
     s->line = (struct buf){0};
     buf_put_bytes(&line, bytes_of(bytes.data, bytes.len - 1));
-    json_t *message = parse(buf_bytes(&line), 0);
+    yyjson_doc *doc = text_parse(buf_bytes(&line));
+    yyjson_val *message = yyjson_doc_get_root(doc), null = {0};
+    yyjson_set_null(&null);
     bool wants = wants_reply(s, message);
     fuzz_show("->", buf_bytes(&line));
     struct bytes exact = fuzz_exact(bytes);
     maelstrom_input(s->m, exact);
     fuzz_exact_free(exact);
-    unsigned replies = take_output(w, s, message ? message : json_null(), reply);
+    unsigned replies = take_output(w, s, message ? message : &null, reply);
     if (wants && !replies && may_wait(message)) s->waiting++;
     else CHECK(replies == wants);
-    json_decref(message);
+    yyjson_doc_free(doc);
     buf_fini(&line);
 }
 
@@ -161,21 +163,19 @@ static void give(struct world *w, struct site *s, struct bytes bytes) {
 }
 
 /* A value that was written must be in the next read. */
-static void check_written(struct world *w, struct site *s, const json_t *body) {
-    const json_t *key = json_object_get(body, "key"), *value = json_object_get(body, "value");
+static void check_written(struct world *w, struct site *s, yyjson_val *body) {
+    yyjson_val *key = yyjson_obj_get(body, "key"), *value = yyjson_obj_get(body, "value");
     struct buf line = {0};
-    json_t *reply = NULL;
+    yyjson_doc *reply = NULL;
     if (s->line.len || !key || !value) return;
     buf_put_str(&line, "{\"src\":\"c1\",\"dest\":");
-    json_t *name = json_stringn((const char *)s->m->peers[s->m->self].name.data, s->m->peers[s->m->self].name.len);
-    text_put_json(&line, name);
+    text_put_string(&line, buf_bytes(&s->m->peers[s->m->self].name));
     buf_put_str(&line, ",\"body\":{\"type\":\"read\",\"msg_id\":1,\"key\":");
     text_put_json(&line, key);
     buf_put_str(&line, "}}\n");
     give_line(w, s, buf_bytes(&line), &reply);
-    CHECK(json_equal(json_object_get(json_object_get(reply, "body"), "value"), value));
-    json_decref(name);
-    json_decref(reply);
+    CHECK(yyjson_equals(yyjson_obj_get(body_of(reply), "value"), value));
+    yyjson_doc_free(reply);
     buf_fini(&line);
 }
 
@@ -188,7 +188,7 @@ static void ask(struct world *w, struct site *s, struct input *in) {
     static const char *const values[] = {"\"n0\"", "[\"n0\",\"n1\"]", "\"n1\"", "[\"n1\",\"n1\"]", "1", "-1", "9223372036854775807", "-9223372036854775808",
                                          "1.5e300", "null", "{}", "[]", "\"\\u0000\\ud83d\\ude00\"", "[[\"w\",1,[2]],[\"r\",1,null]]", "{\"b\":[1,true],\"a\":-0.0}", "\"QU5OTA==\""};
     struct buf line = {0};
-    json_t *reply = NULL;
+    yyjson_doc *reply = NULL;
     uint8_t who = input_byte(in), id = input_byte(in), count = input_byte(in);
     buf_printf(&line, "{\"src\":\"%s\",\"dest\":\"%s\",\"body\":{\"type\":\"%s\"", names[who % 4], names[who / 4 % 4 ? s != w->sites : who / 16 % 4], types[id % 16]);
     if (id / 16) buf_printf(&line, ",\"msg_id\":%s", id / 16 < 4 ? values[4 + id / 16] : "3");
@@ -202,12 +202,12 @@ static void ask(struct world *w, struct site *s, struct input *in) {
     bool alone = !s->line.len && memchr(line.data, '\n', line.len) == line.data + line.len - 1;
     if (alone) give_line(w, s, buf_bytes(&line), &reply);
     else give(w, s, buf_bytes(&line));
-    if (text_is(json_object_get(json_object_get(reply, "body"), "type"), "write_ok")) {
-        json_t *message = parse(buf_bytes(&line), 0);
-        check_written(w, s, json_object_get(message, "body"));
-        json_decref(message);
+    if (text_is(yyjson_obj_get(body_of(reply), "type"), "write_ok")) {
+        yyjson_doc *message = text_parse(buf_bytes(&line));
+        check_written(w, s, body_of(message));
+        yyjson_doc_free(message);
     }
-    json_decref(reply);
+    yyjson_doc_free(reply);
     buf_fini(&line);
 }
 
@@ -265,7 +265,6 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct input in = input_of(data, size);
     struct world w = {.clock = {.wall_ms = 1700000000000, .mono_us = 1000000}};
     const struct maelstrom_config config = {.clock = fuzz_clock_port(&w.clock), .kind = (enum maelstrom_kind)input_below(&in, 4)};
-    json_object_seed(1);
     for (int i = 0; i < SITES; i++) w.sites[i].m = maelstrom_new(&config);
     for (int i = 0; i < STEPS_MAX && in.left; i++) step(&w, &in);
     fuzz_clock_move(&w.clock, 10000);
