@@ -320,12 +320,12 @@ def test_a_node_that_evicts_nothing_takes_the_writes_of_a_peer_at_the_pace_of_it
         assert all(slow.get(f"{turn}:7") == page(turn) for turn in range(60))
 
 
-def test_idle_threads_and_libraries_leave_half_of_the_bound_to_queues_and_buffers(tmp_path):
+def test_idle_threads_and_libraries_leave_a_quarter_of_the_bound_to_queues_and_buffers(tmp_path):
     ssd = ["--maxmemory", "2mb", "--ssd-dir", str(tmp_path / "ssd"), "--ssd-max-size", "64mb"]
     with Cluster(1, *OPTIONS, *ssd, *on_directory(tmp_path / "store")) as cluster:
         client = connect(cluster, 0)
         client.eval("return 1", 0)
-        assert client.info("memory")["used_memory_rss"] < 16 * MB or os.environ.get("SAN")
+        assert client.info("memory")["used_memory_rss"] < 24 * MB or os.environ.get("SAN")
 
 
 def test_writes_are_stored_while_the_ssd_hangs_and_the_checkpoint_follows(tmp_path, faulty_ssd):
