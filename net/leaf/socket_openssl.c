@@ -80,8 +80,7 @@ struct leaf_socket *leaf_socket_open(const char *address, struct config *config)
     struct leaf_socket *s = mem_alloc(sizeof *s);
     *s = (struct leaf_socket){.fd = -1, .config = config};
     if (address_read(address, &s->to))
-        s->dialler =
-            dialler_open(&(struct dialler_config){.host = s->to.host, .port = s->to.port, .first = (uint32_t)os_entropy()});
+        s->dialler = dialler_open(&(struct dialler_config){.host = s->to.host, .port = s->to.port, .first = (uint32_t)os_entropy()});
     else
         fail(s, "cannot connect", "this is not host:port");
     return s;

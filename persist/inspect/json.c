@@ -38,8 +38,12 @@ static struct json add(struct json to, const char *name, yyjson_mut_val *value) 
     return (struct json){to.line, value};
 }
 
-struct json json_add_object(struct json to, const char *name) { return add(to, name, yyjson_mut_obj(to.line)); }
-struct json json_add_array(struct json to, const char *name) { return add(to, name, yyjson_mut_arr(to.line)); }
+struct json json_add_object(struct json to, const char *name) {
+    return add(to, name, yyjson_mut_obj(to.line));
+}
+struct json json_add_array(struct json to, const char *name) {
+    return add(to, name, yyjson_mut_arr(to.line));
+}
 
 static bool is_utf8(struct bytes text) {
     for (size_t len; text.len && (len = text_read_utf8(text, NULL));) text = text_from(text, len);
