@@ -192,7 +192,8 @@ def test_a_user_stays_in_its_databases(tmp_path):
 
 def installed(name, package):
     prefix = pathlib.Path(ROOT, "build/conda", name)
-    if not (prefix / "bin/redis-server").exists() and subprocess.run(["sh", f"{ROOT}/net/package/deps/conda.sh", prefix, package]).returncode:
+    install = ["sh", f"{ROOT}/net/package/deps/conda.sh", prefix, package]
+    if not (prefix / "bin/redis-server").exists() and subprocess.run(install).returncode:
         pytest.skip(f"{package} cannot be installed")
     return prefix
 
