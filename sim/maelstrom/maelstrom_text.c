@@ -12,6 +12,7 @@ static bool is_within_limits(yyjson_val *value, unsigned depth) {
     size_t i, count;
     if (depth > DEPTH_MAX || yyjson_is_raw(value) || (yyjson_is_uint(value) && yyjson_get_uint(value) > INT64_MAX)) return false;
     yyjson_arr_foreach(value, i, count, inner) if (!is_within_limits(inner, depth + 1)) return false;
+    if (!yyjson_is_obj(value)) return true;
     yyjson_obj_foreach(value, i, count, name, inner) if (!is_within_limits(inner, depth + 1)) return false;
     return true;
 }
