@@ -140,7 +140,7 @@
     X("gossip-port", GOSSIP_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                                              \
       "TCP port on which other nodes connect; 0: port + 10000, or tls-port + 10000 if port is 0")                                                    \
     X("gossip-broadcast-port", GOSSIP_BROADCAST_PORT, CONFIG_INTEGER, 0, "0", 0, 65535, "",                                                          \
-      "a second TCP port, for the broadcasts of other nodes: writes, digests and heartbeats; 0: these come to gossip-port, too")                     \
+      "a second TCP port, to which peers of 0.5.0 send their broadcasts; 0: these come to gossip-port, like all other gossip")                     \
     X("gossip-bind", GOSSIP_BIND, CONFIG_STRING, 0, "127.0.0.1", 0, 0, "", "address on which other nodes connect; 0.0.0.0 for all")                  \
     X("gossip-advertise", GOSSIP_ADVERTISE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "host:port at which other nodes reach gossip-port, or host:port@port for gossip-broadcast-port as well; empty: gossip-bind and these ports")   \

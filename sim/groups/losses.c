@@ -119,8 +119,7 @@ static void look_at_group(struct trial *t, uint32_t first, uint32_t end) {
 void losses_note_given_up(struct trial *t, uint32_t index) {
     uint64_t times = world_times_given_up(t->world, index);
     const struct node *node = world_node(t->world, index);
-    if (times != t->standings[index].times_given_up)
-        give_up(t, index, node && !t->swarm->rooms && !t->swarm->ssds && !t->swarm->pads);
+    if (times != t->standings[index].times_given_up) give_up(t, index, node && !t->swarm->rooms && !t->swarm->ssds && !t->swarm->pads);
     t->standings[index].times_given_up = times;
 }
 

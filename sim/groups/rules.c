@@ -23,8 +23,7 @@ void rules_follow(struct trial *t, struct server *s) {
 
 void rules_act(struct trial *t, int64_t op) {
     const struct swarm *s = t->swarm;
-    t->decides_families |=
-        s->voters && op == s->ops * (int64_t)(t->seed % 6) / 4;
+    t->decides_families |= s->voters && op == s->ops * (int64_t)(t->seed % 6) / 4;
 }
 
 static bool has_settled(struct trial *t, uint32_t index) {

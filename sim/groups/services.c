@@ -152,9 +152,9 @@ void services_check(struct trial *t) {
     const struct {
         bool is_drawn;
         void (*prepare)(struct pair *p), (*judge)(struct pair *p);
-    } all[] = {{s->apps, make_sessions, judge_sessions}, {s->jobs, take_one_of_two_jobs, judge_jobs},
-               {s->travels, NULL, judge_tokens},  {s->caches, track, judge_tracking},       {s->posts, subscribe, judge_messages},
-               {s->users, make_user, judge_user}, {s->voters, await_leader, judge_decided}};
+    } all[] = {{s->apps, make_sessions, judge_sessions}, {s->jobs, take_one_of_two_jobs, judge_jobs}, {s->travels, NULL, judge_tokens},
+               {s->caches, track, judge_tracking},       {s->posts, subscribe, judge_messages},       {s->users, make_user, judge_user},
+               {s->voters, await_leader, judge_decided}};
     for (size_t i = 0; i < sizeof all / sizeof *all && !t->has_failed; i++) {
         if (!all[i].is_drawn) continue;
         struct pair p = {.t = t, .first = trial_draw(t, t->nodes)};

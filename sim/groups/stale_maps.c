@@ -94,8 +94,7 @@ void stale_maps_check(struct trial *t) {
     calm_await(t, "the other checks");
     while (!t->has_failed && !is_owner(t, peer)) peer++;
     uint32_t member = peer + 1;
-    if (t->has_failed || member == t->nodes || !is_owner(t, member))
-        return;
+    if (t->has_failed || member == t->nodes || !is_owner(t, member)) return;
     if (trial_draw(t, 2)) member = peer++;
     for (uint32_t i = 0; i < t->nodes; i++) server_send(t, i, NULL);
     STORIES_EACH calm_run(t, trial_draw(t, 2) ? peer : member, s->shared);

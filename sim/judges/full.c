@@ -126,8 +126,8 @@ static void judge_policy(struct run *r, uint32_t index, const struct cached *c) 
 
 static bool is_calm(const struct swarm *s) {
     return !(s->cuts || s->crashes || s->crashes_all || s->stops || s->slows || s->leaves || s->forgets || s->ooms || s->loss ||
-             s->corrupts || s->flushes || s->databases || s->late || s->regions || s->disks || s->big || s->terms ||
-             s->dead || s->blackouts) &&
+             s->corrupts || s->flushes || s->databases || s->late || s->regions || s->disks || s->big || s->terms || s->dead ||
+             s->blackouts) &&
            s->latency_us < s->pause_us;
 }
 

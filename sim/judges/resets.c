@@ -6,9 +6,7 @@
 
 static bool skipped[SHARDS_MOST];
 
-void resets_watch(void) {
-    memset(skipped, 0, sizeof skipped);
-}
+void resets_watch(void) { memset(skipped, 0, sizeof skipped); }
 
 bool resets_were_skipped(uint32_t shard) { return skipped[shard % SHARDS_MOST]; }
 
