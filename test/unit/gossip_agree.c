@@ -1226,7 +1226,6 @@ static void a_message_waits_for_a_lost_write_unless_its_node_is_unreachable(void
         struct gossip_stats stats;
         start_both(&a, &b);
         run(&a, &b, 3000);
-        assert_int_equal(gossip_level(a.gossip), LEVEL_FAR_LINKS);
         latency_ms = 20;
         cut = true;
         write_to(&a, 1, "k");

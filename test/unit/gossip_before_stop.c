@@ -68,7 +68,7 @@ STORY(each_of_many_members_is_waited_for) {
         struct wire_writer *w = begun(MESSAGE_MEMBERS, "0 0 0 1");
         wire_dot(w, dot_make(replica_of(who), 0));
         put_fields(w, text_of("'z%d' 1 0 0", who));
-        sends('a', finished(w));
+        sends_table('a', w);
         happens(GOSSIP_UP, 'z');
     }
     writes('m', 0, 1);

@@ -108,16 +108,17 @@ static void each_question_is_answered_with_the_key_or_with_nothing(void **state)
     start_with(1);
     uint64_t key = set_key(puppets.shards[1], "key", 3);
     watch(SENT(TOLD));
-    say(1, MESSAGE_ASK, "7 1 %" PRIu64 " 8 2 99 0", key);
-    expect("n1: told 7 1 0; n1: told 8 1 0");
-    say(1, MESSAGE_ASK, "9 2 %" PRIu64 " 0", key);
+    say(1, MESSAGE_ASK, "7 1 %" PRIu64 " 8 2 99 0 0", key);
+    expect("n1: told 0 7 0 8 0 0");
+    say(1, MESSAGE_ASK, "9 2 %" PRIu64 " 0 0", key);
     assert_non_null(strstr(take_events(), "'key"));
     set_slow(1, true);
-    say(1, MESSAGE_ASK, "9 2 %" PRIu64 " 0", key);
+    say(1, MESSAGE_ASK, "9 2 %" PRIu64 " 0 0", key);
     set_slow(1, false);
-    expect("n1: told 9 1 0");
-    say_malformed(1, MESSAGE_ASK, "7 0 99 0");
-    say_malformed(1, MESSAGE_ASK, "7 3 99 0");
+    expect("n1: told 0 9 0 0");
+    say_malformed(1, MESSAGE_ASK, "7 0 99 0 0");
+    say_malformed(1, MESSAGE_ASK, "7 3 99 0 0");
+    say_malformed(1, MESSAGE_ASK, "7 1 99 0");
     say_malformed(1, MESSAGE_ASK, "7 1");
     expect("");
 }

@@ -1,5 +1,5 @@
 /* Evicted values: whom a node asks for them and when, what it answers, and on whom it relies when it evicts (gossip/fetch/fetch.c, elsewhere.c).
- * The node has format level 1 here, so it sends FETCH. The rules of SEEK, and lost keys, are in gossip_lost.c. */
+ * The numbers of SEEK, and lost keys, are in gossip_lost.c. */
 #include "lattice/cache/state.h" /* to see which writes a shard believes to be elsewhere */
 
 #include "gossip_puppets.h"
@@ -15,7 +15,7 @@ static void start_evicted(int members) {
     struct vclock held = {0};
     struct rng rng;
     config.fetched = on_fetched;
-    config.level = puppets.level = LEVEL_FIRST;
+    puppets.hides_seek_numbers = true;
     start_with(members);
     key = write_arrives(9, 1, "k");
     rng_seed(&rng, 1);
@@ -25,7 +25,7 @@ static void start_evicted(int members) {
     assert_int_equal(shard_evict(puppets.shards[1], &(struct eviction){.how = EVICT_VALUES, .all_sizes = true}, &rng, 1000, true_ms()), 1);
     shard_unlock(puppets.shards[1]);
     vclock_fini(&held);
-    watch(SENT(FETCH) | CALLS);
+    watch(SENT(SEEK) | CALLS);
 }
 
 static bool want(uint64_t hash) {
@@ -34,13 +34,11 @@ static bool want(uint64_t hash) {
     return runs;
 }
 
-static const char *asked(int node) { return text_of("n%d: fetch 2 %" PRIu64 " 0", node, key); }
+static const char *asked(int node) { return text_of("n%d: seek 2 %" PRIu64 " 0", node, key); }
 
 static void answer(int node, bool has) {
-    struct wire_writer w = message_of(MESSAGE_FETCHED, text_of("2 %" PRIu64, key));
-    shard_lock(puppets.theirs[9][1]);
-    shard_write_key(puppets.theirs[9][1], &w, has ? key : 0);
-    shard_unlock(puppets.theirs[9][1]);
+    struct wire_writer w = message_of(MESSAGE_HELD, text_of("%" PRIu64 " 2 %" PRIu64, g->services->fetches.number, key));
+    shard_write_held(has ? puppets.theirs[9][1] : puppets.shards[1], &w, key);
     wire_u64(&w, 0);
     deliver(node, w, 1, true);
 }
@@ -58,7 +56,8 @@ static void the_nearest_member_is_asked_first_and_the_next_one_if_it_has_nothing
     gossip_flush(g);
     static const int order[] = {2, 1, 3, 8};
     for (int i = 0; i < 4; i++) {
-        expect(i < 2 ? asked(order[i]) : i == 2 ? text_of("%s; %s", asked(3), asked(8)) : "");
+        expect(i < 3 ? asked(order[i]) : ""); /* another region is asked by WANT, when no near member is awaited */
+        assert_int_equal(g->stats.fetches_sent, i + 1);
         assert_true(want(key));
         answer(order[i], i == 3);
     }
@@ -107,14 +106,14 @@ static void a_value_that_comes_before_the_question_has_left_is_not_asked_for(voi
 static void silent_members_are_asked_in_rounds_that_take_twice_as_long_each(void **state) {
     (void)state;
     start_evicted(2);
-    watch(SENT(FETCH) | CALLS | TIMES);
+    watch(SENT(SEEK) | CALLS | TIMES);
     assert_true(want(7));
     run(5);
-    expect("0 n1: fetch 2 7 0; 5 n2: fetch 2 7 0");
+    expect("0 n1: seek 2 7 0; 5 n2: seek 2 7 0");
     for (int round = 0; round < 10; round++) {
         assert_true(want(7));
         run(5 << (round < 7 ? round : 7));
-        expect(text_of("%" PRId64 " n1: fetch 2 7 0; %" PRId64 " n2: fetch 2 7 0", elapsed_ms(), elapsed_ms()));
+        expect(text_of("%" PRId64 " n1: seek 2 7 0; %" PRId64 " n2: seek 2 7 0", elapsed_ms(), elapsed_ms()));
     }
 }
 
@@ -122,9 +121,9 @@ static void a_distant_member_gets_four_round_trips_but_2_s_at_most(void **state)
     (void)state;
     start_evicted(1);
     member(1)->ack_us = 300 * MS;
-    watch(SENT(FETCH) | CALLS | TIMES);
+    watch(SENT(SEEK) | CALLS | TIMES);
     for (int i = 0; i < 4; i++, run(1000)) assert_true(want(7));
-    expect("0 n1: fetch 2 7 0; 1205 n1: fetch 2 7 0; 3205 n1: fetch 2 7 0");
+    expect("0 n1: seek 2 7 0; 1205 n1: seek 2 7 0; 3205 n1: seek 2 7 0");
     set_link("n1", false);
     run(2000);
     expect("5205 fetched");
@@ -177,7 +176,7 @@ static void the_last_refusal_may_be_late(void **state) {
     start_evicted(2);
     assert_true(want(key));
     run(5);
-    watch(SENT(FETCH) | CALLS | TIMES);
+    watch(SENT(SEEK) | CALLS | TIMES);
     answer(2, false);
     answer(1, false);
     run(100);
@@ -194,7 +193,7 @@ static void a_silent_member_is_given_up_2_s_after_the_last_client_asked(void **s
         run_until(500);
         assert_true(want(key));
         run_until(2500 + late_ms);
-        watch(SENT(FETCH) | CALLS);
+        watch(SENT(SEEK) | CALLS);
         answer(2, false);
         run(100);
         expect(late_ms ? "fetched" : "");
@@ -208,16 +207,17 @@ static void keys_for_one_member_share_a_message(void **state) {
     assert_true(gossip_fetch(g, 1, 7, stage.now_us));
     assert_true(want(8));
     const char *events = take_events();
-    assert_true(!strcmp(events, "n1: fetch 2 7 2 8 0") || !strcmp(events, "n1: fetch 2 8 2 7 0"));
+    assert_true(!strcmp(events, "n1: seek 2 7 2 8 0") || !strcmp(events, "n1: seek 2 8 2 7 0"));
     stage.now_us += 5 * MS;
     assert_true(want(9));
     events = take_events();
-    assert_true(strstr(events, "n1: fetch 2 9 0") && strstr(events, "n2: fetch") && strstr(events, " 2 7 ") && strstr(events, " 2 8 "));
+    assert_true(strstr(events, "n1: seek 2 9 0") && strstr(events, "n2: seek") && strstr(events, " 2 7 ") && strstr(events, " 2 8 "));
 }
 
 static void at_most_4096_values_are_wanted_and_old_failures_are_forgotten(void **state) {
     (void)state;
-    start_evicted(0);
+    start_evicted(1);
+    set_link("n1", false); /* it may have the values, so they are not lost */
     for (uint64_t i = 1; i <= 4097; i++) assert_true(gossip_fetch(g, 0, i * UINT64_C(0x9e3779b97f4a7c15), stage.now_us)); /* the last client waits */
     assert_int_equal(g->services->fetches.open.table.count, 4096);
     tick();
@@ -234,28 +234,28 @@ static void answers_are_cut_into_messages_of_about_64_kb(void **state) {
     (void)state;
     start_evicted(1);
     uint64_t large = set_key(puppets.shards[0], "large", 40000);
-    watch(SENT(FETCHED));
-    say(1, MESSAGE_FETCH, "0");
-    say(1, MESSAGE_FETCH, "1 7 2 8 0");
-    expect("n1: fetched 1 7 0 2 8 0 0");
-    say(1, MESSAGE_FETCH, "1 %" PRIu64 " 0", large);
-    const char *one = take_events() + strlen("n1: fetched");
+    watch(SENT(HELD));
+    say(1, MESSAGE_SEEK, "1 0");
+    say(1, MESSAGE_SEEK, "1 1 7 2 8 0");
+    expect("n1: held 1 1 7 0 1 0 1 2 8 0 1 1 1 0");
+    say(1, MESSAGE_SEEK, "1 1 %" PRIu64 " 0", large);
+    const char *one = take_events() + strlen("n1: held 1");
     one = text_of("%.*s", (int)strlen(one) - 2, one);
     assert_non_null(strstr(one, "#4000"));
-    say(1, MESSAGE_FETCH, "1 %" PRIu64 " 1 %" PRIu64 " 2 8 0", large, large);
-    expect(text_of("n1: fetched%s%s 0; n1: fetched 2 8 0 0", one, one));
+    say(1, MESSAGE_SEEK, "1 1 %" PRIu64 " 1 %" PRIu64 " 2 8 0", large, large);
+    expect(text_of("n1: held 1%s%s 0; n1: held 1 2 8 0 1 0 1 0", one, one));
 }
 
 static void a_shard_that_a_slow_script_has_is_skipped(void **state) {
     (void)state;
     start_evicted(1);
     assert_true(want(key));
-    watch(SENT(FETCHED) | CALLS);
+    watch(SENT(HELD) | CALLS);
     set_slow(1, true);
-    say(1, MESSAGE_FETCH, "2 8 1 7 0");
+    say(1, MESSAGE_SEEK, "1 2 8 1 7 0");
     answer(1, true);
     set_slow(1, false);
-    expect("n1: fetched 1 7 0 0");
+    expect("n1: held 1 1 7 0 0 0");
     answer(1, true);
     expect("fetched");
 }
@@ -263,12 +263,12 @@ static void a_shard_that_a_slow_script_has_is_skipped(void **state) {
 static void malformed_fetches_and_answers_are_refused(void **state) {
     (void)state;
     start_evicted(1);
-    watch(SENT(FETCHED) | SENT(MAXMEMORY) | CALLS);
-    say_malformed(1, MESSAGE_FETCH, "3 7 0");
-    say_malformed(1, MESSAGE_FETCH, "1");
-    say_malformed(1, MESSAGE_FETCHED, "3 7 0 0");
-    say_malformed(1, MESSAGE_FETCHED, "1 7 'x 0");
-    say_malformed(1, MESSAGE_FETCHED, "1 7 99 0");
+    watch(SENT(HELD) | SENT(MAXMEMORY) | CALLS);
+    say_malformed(1, MESSAGE_SEEK, "1 3 7 0");
+    say_malformed(1, MESSAGE_SEEK, "1 1");
+    say_malformed(1, MESSAGE_HELD, "1 3 7 0 0");
+    say_malformed(1, MESSAGE_HELD, "1 1 7 'x 0");
+    say_malformed(1, MESSAGE_HELD, "1 1 7 99 0");
     say_malformed(1, MESSAGE_MAXMEMORY, "1 1 'x");
     expect("");
 }
@@ -300,14 +300,14 @@ static void a_node_tells_the_least_room_that_it_ever_had(void **state) {
     expect("2050 all: room 300 1 1 0" DROPS "0; 3050 all: room 300 1 1 0" DROPS "0");
 }
 
-static void drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_as_having_some(void **state) {
+static void drops_are_passed_on_once(void **state) {
     (void)state;
     start_with(1);
     watch(SENT(MAXMEMORY));
-    say(1, MESSAGE_MAXMEMORY, NO_LIMIT " 0");
+    say(1, MESSAGE_MAXMEMORY, NO_LIMIT " 0 0 0");
     say(1, MESSAGE_MAXMEMORY, "100 0 0 0" DROPS "0");
     assert_false(gossip_has_met_drops(g));
-    say(1, MESSAGE_MAXMEMORY, "100 0");
+    say(1, MESSAGE_MAXMEMORY, "100 0 0 0" DROPS "1");
     say(1, MESSAGE_MAXMEMORY, "100 0 0 0" DROPS "0");
     assert_true(gossip_has_met_drops(g));
     run_until(1050);
@@ -317,8 +317,8 @@ static void drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_
 static void a_member_is_too_small_for_3_s_after_it_said_so(void **state) {
     (void)state;
     start_with(2);
-    for (int node = 1; node <= 2; node++) say(node, MESSAGE_MAXMEMORY, "100 0 1");
-    say(2, MESSAGE_MAXMEMORY, "100 0 0");
+    for (int node = 1; node <= 2; node++) say(node, MESSAGE_MAXMEMORY, "100 0 1 0");
+    say(2, MESSAGE_MAXMEMORY, "100 0 0 0");
     run(2999);
     assert_true(info_of(1).too_small);
     assert_false(info_of(2).too_small);
@@ -347,12 +347,12 @@ static void a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all(vo
         tell_of(3, 3, 1, 1, LEFT);
         for (int k = 0; k < 2; k++) {
             meet(nodes[k]);
-            if (rows[i].room[k]) say(nodes[k], MESSAGE_MAXMEMORY, "%" PRIu64 " 0", (uint64_t)rows[i].room[k]);
+            if (rows[i].room[k]) say(nodes[k], MESSAGE_MAXMEMORY, "%" PRIu64 " 0 0 0", (uint64_t)rows[i].room[k]);
             digest_from(nodes[k], .flags = rows[i].flags, .has = {NULL, k ? "@11:7" : "@10:7"});
             assert_int_equal(elsewhere(1, 10 + k), 0);
         }
         gossip_evicts(g, 500);
-        if (rows[i].room[1] < 0) say(nodes[1], MESSAGE_MAXMEMORY, NO_LIMIT " 0");
+        if (rows[i].room[1] < 0) say(nodes[1], MESSAGE_MAXMEMORY, NO_LIMIT " 0 0 0");
         tick();
         assert_int_equal(gossip_company(g), rows[i].company);
         for (int k = 0; k < 2; k++) {
@@ -367,13 +367,13 @@ static void a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all(vo
 static void a_node_judges_itself_by_the_most_room_that_it_ever_had(void **state) {
     (void)state;
     start_with(2);
-    say(1, MESSAGE_MAXMEMORY, "600 0");
-    say(2, MESSAGE_MAXMEMORY, NO_LIMIT " 0");
+    say(1, MESSAGE_MAXMEMORY, "600 0 0 0");
+    say(2, MESSAGE_MAXMEMORY, NO_LIMIT " 0 0 0");
     gossip_evicts(g, 700);
     gossip_evicts(g, 500);
     tick();
     assert_int_equal(elsewhere(0, 2), 0); /* it may have got a limit, too */
-    say(2, MESSAGE_MAXMEMORY, NO_LIMIT " 0");
+    say(2, MESSAGE_MAXMEMORY, NO_LIMIT " 0 0 0");
     tick();
     assert_int_equal(elsewhere(0, 1), 0);
     assert_int_equal(elsewhere(0, 2), DOT_COUNTER_MAX);
@@ -389,7 +389,7 @@ static void a_node_that_is_cut_off_goes_by_what_it_heard_last(void **state) {
     run(3000);
     assert_int_equal(gossip_company(g), COMPANY_ALONE);
     meet(1);
-    say(1, MESSAGE_MAXMEMORY, "600 0");
+    say(1, MESSAGE_MAXMEMORY, "600 0 0 0");
     run(12000);
     assert_int_equal(gossip_company(g), COMPANY_CUT_OFF);
     assert_int_equal(elsewhere(1, 1), DOT_COUNTER_MAX);
@@ -413,7 +413,7 @@ int main(void) {
         puppet_test(a_shard_that_a_slow_script_has_is_skipped),
         puppet_test(malformed_fetches_and_answers_are_refused),
         puppet_test(a_node_tells_the_least_room_that_it_ever_had),
-        puppet_test(drops_are_passed_on_once_and_an_earlier_release_with_a_limit_counts_as_having_some),
+        puppet_test(drops_are_passed_on_once),
         puppet_test(a_member_is_too_small_for_3_s_after_it_said_so),
         puppet_test(a_node_relies_on_those_with_more_room_and_the_largest_ones_on_all),
         puppet_test(a_node_judges_itself_by_the_most_room_that_it_ever_had),

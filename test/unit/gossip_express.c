@@ -54,14 +54,6 @@ static void a_flood_fills_neither_the_memory_nor_the_link(void **state) {
     assert_int_equal(g->services->express.own.end - g->services->express.own.first, 1025);
 }
 
-static void older_levels_get_no_copies(void **state) {
-    (void)state;
-    config.level = puppets.level = LEVEL_EXPRESS - 1;
-    start_far();
-    revoke_some(1, 5);
-    assert_int_equal(g->stats.express_sent, 0);
-}
-
 static void a_copy_is_written_if_its_original_is_late(void **state) {
     (void)state;
     start_far();
@@ -88,7 +80,6 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         puppet_test(a_copy_is_repeated_until_it_is_acknowledged),
         puppet_test(a_flood_fills_neither_the_memory_nor_the_link),
-        puppet_test(older_levels_get_no_copies),
         puppet_test(a_copy_is_written_if_its_original_is_late),
         puppet_test(malformed_copies_are_dropped),
     };

@@ -21,7 +21,7 @@ STORY(refused_frames_are_counted_by_their_reason) {
     }
     speaks('a');
     t.frame.len = 0;
-    frame_seal(&config.keys, &t.sealer, seal_version(FORMAT_LEVEL), bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
+    frame_seal(&config.keys, &t.sealer, SEAL_VERSION, bytes_of((uint8_t[PART_HEADER]){[30] = 1}, PART_HEADER - 1), &t.frame);
     frame_arrives();
     sends_part('a', (struct header){.count = 0}, harmless(3));
     sends_part('a', (struct header){.index = 2, .count = 2}, harmless(3));
@@ -57,13 +57,14 @@ STORY(malformed_messages_are_counted_and_not_answered) {
         sends('a', finished(begun(cases[i].kind, "%s", cases[i].fields)));
         assert_counted("messages_malformed 1");
     }
+    says('a', DIGEST, "1 0 0 0 0 0 0 1100900 0 '' 0"); /* it lacks the state */
+    assert_counted("messages_malformed 1");
     memset(regions, '.', sizeof regions - 1);
     tells('a', .unreached = regions);
     pass(900);
     assert_counted("messages_malformed 1");
     expect("");
     tells('a', .unreached = regions + 1, .flags = 127);
-    says('a', DIGEST, "1 0 0 0 0 0 0 1100900 0"); /* of an earlier version */
     says('a', AFTER, "1 [a1] '.\1.'");
     assert_counted("");
 }
@@ -355,21 +356,6 @@ STORY(nodes_of_other_regions_are_asked_up_to_the_first_that_answers) {
     expect("1000 all: digest 3-4 misses; 1000 u: digest 4-4 asks misses");
 }
 
-STORY(a_slow_region_misses_bundles) {
-    t.version = seal_version(config.level = LEVEL_LIFETIMES); /* gossip_far_links.c has the later rules */
-    config.region_batch_us = 0;
-    begin("", 0);
-    meet("x", "east");
-    t.peers['x'].busy = true;
-    for (int i = 0; i < 33; i++) publishes(0, 1);
-    assert_counted("bundles_sent 32 bundles_dropped 1 deltas_sent 33");
-    has_room_again('x');
-    t.peers['x'].busy = true;
-    send_filler('x', 4 << 20);
-    publishes(0, 1);
-    assert_counted("bundles_dropped 1 deltas_sent 1");
-}
-
 STORY(a_bundle_has_at_most_sixteen_megabytes) {
     begin("", 0);
     meet("x", "east");
@@ -471,7 +457,7 @@ STORY(a_relay_serves_sixty_four_regions) {
         wire_dot(w, dot_make(replica_of(*who), 0));
         wire_bytes(w, bytes_of((char[]){*who, '/', *who}, 3));
         put_fields(w, (char[]){"1 0 0"});
-        sends(*who, finished(w));
+        sends_table(*who, w);
         speaks(*who);
         happens(GOSSIP_UP, *who);
     }
@@ -507,7 +493,6 @@ int main(void) {
         cmocka_unit_test(a_relay_that_loses_all_regions_drops_what_it_has_collected),
         cmocka_unit_test(a_node_relays_only_to_regions_that_no_earlier_neighbour_reaches),
         cmocka_unit_test(nodes_of_other_regions_are_asked_up_to_the_first_that_answers),
-        cmocka_unit_test(a_slow_region_misses_bundles),
         cmocka_unit_test(a_bundle_has_at_most_sixteen_megabytes),
         cmocka_unit_test(a_bundle_from_another_region_is_applied_and_passed_on_to_the_neighbours),
         cmocka_unit_test(a_node_that_is_only_heard_through_a_relay_gets_no_bundles),

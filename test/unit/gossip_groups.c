@@ -2,12 +2,10 @@
 #define NODES 6
 #define SIDES (2 * NODES)
 #define STEP_MS 20
-#include "gossip/members/levels.h"
 #include "test/unit/gossip_sides.h"
 
 static struct {
     const char *group, *join;
-    unsigned level; /* of the gossip of its group */
     int64_t gone_ms;
 } next;
 static struct buf tables[SIDES];
@@ -23,14 +21,11 @@ static void keep_table(void *self, struct bytes table) {
 static void give_options(struct gossip_config *config) {
     int at = (int)((struct side *)config->arg - sides);
     config->home = (uint64_t)(at % NODES) + 1;
-    config->cluster_name = "c";
     config->address = sides[at % NODES].address;
     config->group = next.group;
     config->join = next.join;
     config->applied.members = keep_table;
     config->is_mesh = at >= NODES;
-    config->founds = !config->is_mesh && next.level != LEVEL_FIRST;
-    config->level = config->is_mesh ? LEVEL_LIFETIMES : next.level;
     if (!config->is_mesh && next.gone_ms) config->gone_ms = next.gone_ms;
     if (config->is_mesh) config->keys.tag = gossip_mesh_tag("c", 1);
 }
@@ -117,9 +112,8 @@ static void start_two_groups(void) {
     live(1000);
 }
 
-/* Three nodes at the first format level, with a key. */
+/* Three nodes without a group, with a key. */
 static void start_old_cluster(void) {
-    next.level = LEVEL_FIRST;
     for (int i = 0; i < 3; i++) start_node(i, "", "0,1,2");
     write_to(&sides[0], "old");
     live(15000);
@@ -132,8 +126,7 @@ static void nodes_find_their_group_through_another_and_keep_their_keys_there(voi
     write_to(&sides[2], "of b");
     live(1000);
     for (int i = 0; i < 4; i++) {
-        assert_true(serves(i) && gossip_level(sides[i].gossip) == FORMAT_LEVEL && gossip_has_other_groups(mesh_of(i)->gossip));
-        assert_int_equal(gossip_level(mesh_of(i)->gossip), FORMAT_LEVEL);
+        assert_true(serves(i));
         assert_true(has(&sides[i], "of a") == (i < 2) && has(&sides[i], "of b") == (i >= 2));
         assert_true(size_of(&sides[i]) == 2 && count_links(&sides[i]) == 1 && count_links(mesh_of(i)) == 3);
         for (int k = 0; k < 4; k++) assert_string_equal(line_of(mesh_of(i), k).group, k < 2 ? "a" : "b");
@@ -150,7 +143,7 @@ static void a_newcomer_serves_only_with_the_data_of_its_group(void **state) {
     start_node(4, "b", "0");
     mesh_of(4)->cut = true;
     live(2000);
-    assert_false(serves(4) || gossip_level(sides[4].gossip) > LEVEL_FIRST || gossip_join_state(sides[4].gossip).answered);
+    assert_false(serves(4) || gossip_join_state(sides[4].gossip).answered);
     mesh_of(4)->cut = false;
     for (int i = 0; i < 200 && !serves(4); i++) live(STEP_MS);
     assert_true(serves(4) && has(&sides[4], "of b"));
@@ -166,61 +159,22 @@ static void the_mesh_tells_the_group_of_a_member_that_is_down(void **state) {
     live(15000);
     struct member_line line = line_of(mesh_of(4), 3);
     assert_true(line.status == MEMBER_DOWN && strcmp(line.group, "b") == 0 && !line.connected);
-    assert_true(serves(4) && gossip_level(sides[4].gossip) == LEVEL_FIRST); /* the group is not new */
+    assert_true(serves(4));
 }
 
-static void assert_levels(int nodes, unsigned level) {
-    for (int i = 0; i < nodes; i++) {
-        assert_int_equal(gossip_level(sides[i].gossip), level);
-        assert_int_equal(gossip_level(mesh_of(i)->gossip), level);
-    }
-}
-
-static enum status upgrade_at(int at) { return gossip_upgrade_groups(sides[at].gossip, mesh_of(at)->gossip, NULL); }
-
-static void a_new_group_keeps_the_level_of_its_cluster_until_one_upgrade_raises_all(void **state) {
-    (void)state;
-    next.level = LEVEL_LIFETIMES;
-    start_two_groups();
-    next.level = 0;
-    start_node(4, "c", "0");
-    live(8000);
-    assert_levels(5, LEVEL_LIFETIMES);
-    assert_int_equal(upgrade_at(2), STATUS_OK);
-    live(1000);
-    assert_levels(5, FORMAT_LEVEL);
-    start_node(5, "d", "0");
-    live(1000);
-    assert_levels(6, FORMAT_LEVEL);
-}
-
-static void a_node_of_another_group_that_is_down_holds_a_group_at_level_2(void **state) {
-    (void)state;
-    next.level = LEVEL_FIRST;
-    start_two_groups();
-    kill_node(3);
-    live(15000);
-    assert_int_equal(upgrade_at(0), STATUS_OK);
-    assert_int_equal(upgrade_at(0), STATUS_ERR_BUSY);
-    live(1000);
-    assert_levels(2, LEVEL_LIFETIMES);
-}
-
-static void an_address_that_another_group_takes_brings_no_member_and_no_level(void **state) {
+static void an_address_that_another_group_takes_brings_no_member(void **state) {
     (void)state;
     start_old_cluster();
     for (int i = 0; i < 3; i++) {
         restart_with_table(i, "a", "0,1,2");
         live(1000);
     }
-    next.level = FORMAT_LEVEL;
     start_with_id(2, 77, "b", "0");
     write_to(&sides[0], "of a");
     write_to(&sides[2], "of b");
     live(15000);
     assert_true(serves(0) && serves(2) && size_of(&sides[2]) == 1 && size_of(&sides[0]) == 3);
     assert_false(has(&sides[2], "of a") || has(&sides[0], "of b"));
-    assert_int_equal(gossip_level(sides[0].gossip), LEVEL_FIRST);
     uint64_t dials = sides[0].dials;
     live(20000);
     assert_int_equal(sides[0].dials, dials);
@@ -250,7 +204,7 @@ static void the_mesh_finds_the_nodes_that_only_the_stored_table_names(void **sta
     start_old_cluster();
     for (int i = 0; i < 3; i++) restart_with_table(i, "a", "");
     live(3000);
-    assert_true(count_of(mesh_of(0), MEMBER_UP) == 2 && !gossip_has_other_groups(mesh_of(0)->gossip));
+    assert_int_equal(count_of(mesh_of(0), MEMBER_UP), 2);
 }
 
 static void a_second_name_is_refused_while_nodes_have_none(void **state) {
@@ -262,7 +216,6 @@ static void a_second_name_is_refused_while_nodes_have_none(void **state) {
     live(70000);
     assert_true(serves(0) && serves(2) && !gossip_has_joined(sides[1].gossip) && sides[1].refused);
     assert_int_equal(gossip_unfit(sides[1].gossip), UNFIT_GROUP);
-    assert_false(gossip_has_other_groups(mesh_of(0)->gossip));
     restart_with_table(1, "a", "0,1,2");
     live(2000);
     assert_true(serves(1) && has(&sides[1], "old"));
@@ -395,9 +348,7 @@ int main(void) {
         TEST(nodes_find_their_group_through_another_and_keep_their_keys_there),
         TEST(a_newcomer_serves_only_with_the_data_of_its_group),
         TEST(the_mesh_tells_the_group_of_a_member_that_is_down),
-        TEST(a_new_group_keeps_the_level_of_its_cluster_until_one_upgrade_raises_all),
-        TEST(a_node_of_another_group_that_is_down_holds_a_group_at_level_2),
-        TEST(an_address_that_another_group_takes_brings_no_member_and_no_level),
+        TEST(an_address_that_another_group_takes_brings_no_member),
         TEST(a_cluster_becomes_a_group_one_node_after_the_other),
         TEST(the_mesh_finds_the_nodes_that_only_the_stored_table_names),
         TEST(a_second_name_is_refused_while_nodes_have_none),

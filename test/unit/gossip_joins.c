@@ -2,15 +2,10 @@
 #include "gossip/replication/file_loads.h"
 #include "test/unit/gossip_played.h"
 
-enum { NEW = FORMAT_LEVEL << 8 | 8 }; /* the field `asks` of a node of today that takes its cluster for a new one */
-
 /* The entry "x" is a name. Its addresses are letters. */
 static void starts(void) {
-    config.level = LEVEL_FIRST;
-    config.founds = true;
     config.join = "x";
     config.down_ms = 10000;
-    t.version = seal_version(LEVEL_FIRST);
     create(0);
     gossip_join_addresses(g, "x", NULL);
     tick();
@@ -32,7 +27,7 @@ static const char *dialled(void) {
 }
 
 static void answers(int who) {
-    says(who, MEMBERS, "%d 0 %d 1 %c0 '%c' 1 0 0", NEW, (int)g->links.join[t.peers[who].link]->token, who, who);
+    says_table(who, "%d 0 %d 1 %c0 '%c' 1 0 0", ASKS_OWN_LEVEL, (int)g->links.join[t.peers[who].link]->token, who, who);
     speaks(who);
 }
 
@@ -52,7 +47,6 @@ STORY(all_addresses_of_a_name_are_dialled_while_it_lists_them) {
 STORY(a_node_that_has_joined_dials_new_addresses_but_not_those_of_members) {
     starts();
     lists("m");
-    g->config.founds = false; /* the played members know only level 1 */
     pass(7000);
     assert_true(gossip_has_joined(g));
     meet("a", "");
@@ -60,13 +54,13 @@ STORY(a_node_that_has_joined_dials_new_addresses_but_not_those_of_members) {
     assert_string_equal(dialled(), "b ");
 }
 
-STORY(a_node_with_files_to_load_does_not_seem_joined_to_an_older_release) {
+STORY(a_node_tells_that_it_loads_files_before_and_after_it_has_joined) {
     starts();
     gossip_tell_file_load(g, FILE_LOAD_RUNS);
     meet("b", "");
     digest_ask(g, member('b'));
     assert_false(gossip_has_joined(g));
-    assert_int_equal(stage.digest.joined, 0);
+    assert_int_equal(stage.digest.joined & 15, FILE_LOAD_RUNS << 2);
     g->own.joined = true;
     g->own.is_new = false;
     digest_ask(g, member('b'));
@@ -93,26 +87,22 @@ STORY(addresses_take_turns_if_there_are_too_few_links) {
     for (int i = 0; i < COUNT; i++) assert_true(seen[i]);
 }
 
-STORY(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_founds) {
+STORY(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves) {
     starts();
     lists("m");
     pass(5900);
     assert_false(gossip_has_joined(g));
-    assert_int_equal(gossip_level(g), LEVEL_FIRST);
     pass(200);
     assert_true(gossip_has_joined(g));
-    assert_int_equal(gossip_level(g), FORMAT_LEVEL);
 }
 
-STORY(a_node_waits_for_its_first_lookup_before_it_serves_or_founds) {
+STORY(a_node_waits_for_its_first_lookup_before_it_serves) {
     starts();
     pass(40000);
     assert_false(gossip_has_joined(g));
-    assert_int_equal(gossip_level(g), LEVEL_FIRST);
     lists("");
     assert_true(gossip_has_joined(g));
     pass(1000);
-    assert_int_equal(gossip_level(g), FORMAT_LEVEL);
     assert_true(joins_may_hide_node(g));
 }
 
@@ -155,16 +145,6 @@ STORY(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data) {
     assert_true(gossip_has_joined(g));
 }
 
-STORY(a_silent_address_of_a_name_delays_the_founding_only_for_a_while) {
-    starts();
-    lists("a,b,m");
-    answers('a');
-    pass(5000);
-    assert_int_equal(gossip_level(g), LEVEL_FIRST);
-    pass(2000);
-    assert_int_equal(gossip_level(g), FORMAT_LEVEL);
-}
-
 STORY(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node) {
     starts();
     lists("m,b");
@@ -173,19 +153,44 @@ STORY(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node) {
     assert_false(joins_may_hide_node(g));
 }
 
+STORY(an_empty_node_that_has_joined_nobody_awaits_a_cluster_for_a_while) {
+    begin("", 0);
+    pass(config.new_cluster_ms - 100);
+    assert_true(gossip_awaits_cluster(g));
+    pass(200);
+    assert_false(gossip_awaits_cluster(g));
+}
+
+STORY(a_node_that_has_joined_another_awaits_no_cluster) {
+    starts();
+    lists("a,m");
+    assert_true(gossip_awaits_cluster(g));
+    answers('a');
+    assert_false(gossip_awaits_cluster(g));
+}
+
+STORY(a_node_with_recovered_data_awaits_no_cluster) {
+    create(0);
+    gossip_recovered(g, (struct bytes){0});
+    tick();
+    assert_false(gossip_awaits_cluster(g));
+}
+
 int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(all_addresses_of_a_name_are_dialled_while_it_lists_them),
         cmocka_unit_test(a_node_that_has_joined_dials_new_addresses_but_not_those_of_members),
-        cmocka_unit_test(a_node_with_files_to_load_does_not_seem_joined_to_an_older_release),
+        cmocka_unit_test(a_node_tells_that_it_loads_files_before_and_after_it_has_joined),
         cmocka_unit_test(addresses_take_turns_if_there_are_too_few_links),
-        cmocka_unit_test(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves_or_founds),
-        cmocka_unit_test(a_node_waits_for_its_first_lookup_before_it_serves_or_founds),
+        cmocka_unit_test(a_node_that_has_reached_only_itself_looks_for_others_before_it_serves),
+        cmocka_unit_test(a_node_waits_for_its_first_lookup_before_it_serves),
         cmocka_unit_test(an_empty_node_waits_out_failed_lookups_and_then_for_the_addresses),
         cmocka_unit_test(a_set_patience_ends_the_wait_for_a_lookup),
         cmocka_unit_test(a_new_node_waits_while_it_cannot_dial_the_member_that_has_the_data),
-        cmocka_unit_test(a_silent_address_of_a_name_delays_the_founding_only_for_a_while),
         cmocka_unit_test(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node),
+        cmocka_unit_test(an_empty_node_that_has_joined_nobody_awaits_a_cluster_for_a_while),
+        cmocka_unit_test(a_node_that_has_joined_another_awaits_no_cluster),
+        cmocka_unit_test(a_node_with_recovered_data_awaits_no_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -1,5 +1,5 @@
 /* Values that other nodes lack: lost keys, passes that fetch all values, and the hand-over of a node that stops
- * (gossip/fetch/fetch.c, fill.c, handover.c). The rules of asking that hold at both format levels are in gossip_evicted.c. */
+ * (gossip/fetch/fetch.c, fill.c, handover.c). The rules of asking are in gossip_evicted.c. */
 #include "gossip/fetch/holders.h"
 #include "lattice/cache/state.h"
 
@@ -50,7 +50,7 @@ static void start_with_unknown_writer(int members) {
     start();
     for (int node = 11; node < 11 + members; node++) meet(node), puppets.talks[node] = true;
     ghost_arrives("k", "f");
-    watch(SENT(SEEK) | SENT(FETCH) | CALLS);
+    watch(SENT(SEEK) | CALLS);
 }
 
 static void start_evicted(int members) {
@@ -117,7 +117,6 @@ static void a_writer_that_is_no_member_yet_is_waited_for(void **state) {
 
 static void a_process_that_a_twin_has_displaced_is_waited_for(void **state) {
     (void)state;
-    config.level = puppets.level = LEVEL_FAR_GHOSTS;
     start_evicted(1);
     member(11)->duplicate.former.incarnation = 99;
     member(11)->duplicate.former.until_us = stage.now_us + 3000 * MS;
@@ -199,29 +198,15 @@ static void a_key_is_not_lost_while_its_removal_is_on_its_way(void **state) {
     assert_true(is_evicted());
 }
 
-static void an_answer_of_level_1_does_not_say_that_a_value_is_lost(void **state) {
+static void no_key_is_lost_before_the_node_has_joined(void **state) {
     (void)state;
-    start_evicted(1);
+    config.join = "seed";
+    start_evicted(0);
     assert_true(want());
-    take_events();
-    say(11, MESSAGE_FETCHED, "2 %" PRIu64 " 0 0", key);
     expect("fetched");
-    assert_false(want());
-}
-
-static void no_key_is_lost_at_level_1_or_before_the_node_has_joined(void **state) {
-    (void)state;
-    for (int joins = 0; joins < 2; joins++) {
-        if (joins) begin_anew();
-        if (joins) config.join = "seed";
-        if (!joins) config.level = puppets.level = LEVEL_FIRST;
-        start_evicted(0);
-        assert_true(want());
-        expect("fetched");
-        run(3000);
-        assert_true(want());
-        expect(joins ? "lost; fetched" : "fetched");
-    }
+    run(3000);
+    assert_true(want());
+    expect("lost; fetched");
 }
 
 /* 11 lacks the value, and 12 is away. */
@@ -236,8 +221,8 @@ static void a_member_that_is_away_counts_as_lacking_only_where_all_evict_and_it_
         if (i) begin_anew();
         start_evicted(2);
         gossip_evicts(g, rows[i / 2].own);
-        say(11, MESSAGE_MAXMEMORY, "%" PRIu64 " 0", rows[i / 2].there ? rows[i / 2].there : UINT64_MAX);
-        say(12, MESSAGE_MAXMEMORY, "%" PRIu64 " 0", rows[i / 2].away ? rows[i / 2].away : UINT64_MAX);
+        say(11, MESSAGE_MAXMEMORY, "%" PRIu64 " 0 0 0", rows[i / 2].there ? rows[i / 2].there : UINT64_MAX);
+        say(12, MESSAGE_MAXMEMORY, "%" PRIu64 " 0 0 0", rows[i / 2].away ? rows[i / 2].away : UINT64_MAX);
         puppets.talks[12] = false;
         if (i % 2) set_link("n12", false); /* else it is only silent */
         run(1500);
@@ -253,7 +238,7 @@ static void a_member_that_is_heard_must_answer_even_where_all_evict(void **state
     (void)state;
     start_evicted(2);
     gossip_evicts(g, 500);
-    for (int node = 11; node <= 12; node++) say(node, MESSAGE_MAXMEMORY, "500 0");
+    for (int node = 11; node <= 12; node++) say(node, MESSAGE_MAXMEMORY, "500 0 0 0");
     assert_true(want());
     answer(11, 1, HAS_GHOST);
     run(1900);
@@ -428,7 +413,7 @@ static void a_full_node_is_ready_with_ghosts_and_fetches_only_while_it_has_room(
 static void digests_have_the_number_of_a_pass_until_another_ghost_comes(void **state) {
     (void)state;
     start_filling(2);
-    say(11, MESSAGE_MAXMEMORY, "500 0");
+    say(11, MESSAGE_MAXMEMORY, "500 0 0 0" DROPS "1");
     set_link("n12", false); /* so the key is not lost */
     digest_from(11, .heartbeat = 2, .flags = WANTS_ANSWER);
     run(10);
@@ -488,7 +473,7 @@ static void a_node_learns_the_room_of_a_member_that_is_away_from_the_others(void
     puppets.talks[1] = puppets.talks[3] = true;
     gossip_evicts(g, 500);
     run(1500);
-    say(1, MESSAGE_MAXMEMORY, "500 0 0 0 2 400 3 400 77 400");
+    say(1, MESSAGE_MAXMEMORY, "500 0 0 0" DROPS "1 2 400 3 400 77 400");
     assert_int_equal(maxmemory_of(member(2)), 400);
     assert_int_equal(maxmemory_of(member(3)), UINT64_MAX); /* it is heard, and will tell itself */
     watch(SENT(MAXMEMORY));
@@ -509,7 +494,7 @@ static void has_found(uint64_t keys, bool sure, bool alone, bool fills) {
 static void start_stopping(int members, uint64_t hashes[3]) {
     start_with(members);
     for (int node = 1; node <= members; node++) {
-        say(node, MESSAGE_MAXMEMORY, "%d 0", 100 * node);
+        say(node, MESSAGE_MAXMEMORY, "%d 0 0 0", 100 * node);
         digest_from(node, .heartbeat = 2);
     }
     for (int i = 0; i < 3; i++) hashes[i] = set_key(puppets.shards[0], text_of("k%d", i), 100);
@@ -540,11 +525,10 @@ static void the_keys_that_all_members_lack_are_counted(void **state) {
 
 static void all_keys_count_if_no_member_says_what_it_has(void **state) {
     (void)state;
-    enum { ALONE, SILENT, JOINING, LEVEL_1 };
+    enum { ALONE, SILENT, JOINING };
     uint64_t hashes[3];
-    for (int why = ALONE; why <= LEVEL_1; why++) {
+    for (int why = ALONE; why <= JOINING; why++) {
         if (why) begin_anew();
-        if (why == LEVEL_1) config.level = puppets.level = LEVEL_FIRST;
         start_stopping(why != ALONE, hashes);
         if (why == JOINING) member(1)->replication->report.joined = false;
         for (int ms = 0; why == SILENT && ms < 1000; ms += 500, run(500)) assert_false(gossip_hand_over(g, &found));
@@ -578,7 +562,7 @@ static void uses_are_told_together_and_heard(void **state) {
     struct shard *shard = puppets.shards[1];
     start_with(1);
     gossip_evicts(g, 500);
-    say(1, MESSAGE_MAXMEMORY, "500 0");
+    say(1, MESSAGE_MAXMEMORY, "500 0 0 0");
     struct key_ref ref = {bytes_str("k"), set_key(shard, "k", 1)};
     shard_watch_use(shard, true);
     shard_share_uses(shard, (struct sharing){.tells = true, .hears = true});
@@ -608,7 +592,7 @@ static void a_process_that_has_the_keys_is_told_their_counts_once(void **state) 
     watch(SENT(USES));
     run(300);
     expect(""); /* a peer without a limit needs none */
-    say(1, MESSAGE_MAXMEMORY, "500 0");
+    say(1, MESSAGE_MAXMEMORY, "500 0 0 0");
     run(300);
     expect("n1: uses 2 #63 0"); /* four counts, and the ages of all but the last key */
     run(300);
@@ -657,7 +641,7 @@ static void a_value_is_in_reach_again_as_soon_as_its_member_is_back(void **state
     (void)state;
     start_evicted(1);
     gossip_evicts(g, 500);
-    say(11, MESSAGE_MAXMEMORY, "500 0");
+    say(11, MESSAGE_MAXMEMORY, "500 0 0 0");
     puppets.talks[11] = false;
     run(3000);
     assert_true(gossip_fetch_optional(g, 1, key, stage.now_us));
@@ -681,8 +665,7 @@ int main(void) {
         puppet_test(an_outdated_answer_still_gives_the_value),
         puppet_test(members_are_asked_anew_if_the_key_gets_another_ghost),
         puppet_test(a_key_is_not_lost_while_its_removal_is_on_its_way),
-        puppet_test(an_answer_of_level_1_does_not_say_that_a_value_is_lost),
-        puppet_test(no_key_is_lost_at_level_1_or_before_the_node_has_joined),
+        puppet_test(no_key_is_lost_before_the_node_has_joined),
         puppet_test(a_member_that_is_away_counts_as_lacking_only_where_all_evict_and_it_is_not_the_largest),
         puppet_test(a_member_that_is_heard_must_answer_even_where_all_evict),
         puppet_test(the_last_of_twenty_members_is_asked_in_the_sixth_wave),

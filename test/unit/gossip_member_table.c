@@ -7,15 +7,16 @@
 #define STRANGER 63 /* sends tables, and is no member */
 
 static enum member_status status_of(int node) { return member_status_of(g, member(node)); }
-static void ask_for_table(int node) { say(node, MESSAGE_MEMBERS, "1 0 0 0"); }
+static void ask_for_table(int node) { say_table(node, "1 0 0 0"); }
 
-static struct wire_writer table_of(int first, int count, int flags) {
+static struct wire_writer table_of(int sender, int first, int count, int flags) {
     struct wire_writer w = message_of(MESSAGE_MEMBERS, text_of("0 0 0 %d", count));
     for (int node = first; node < first + count; node++) put_items(&w, text_of("@%d 'n%d 1 1 %d", node, node, flags));
-    return w;
+    wire_u64(&w, 0);
+    return with_sender_info(sender, w);
 }
 
-static void tell_of_many(int first, int count, int flags) { assert_true(is_taken(STRANGER, table_of(first, count, flags))); }
+static void tell_of_many(int first, int count, int flags) { assert_true(is_taken(STRANGER, table_of(STRANGER, first, count, flags))); }
 
 /* ----------------------------------------------------------------- records */
 
@@ -24,16 +25,16 @@ static void a_new_member_is_dialled_saved_and_greeted(void **state) {
     config.region = "eu";
     start();
     watch(LINKS | LOG | SAVES | RECORDS | SENT(MEMBERS) | SENT(DIGEST));
-    say(2, MESSAGE_MEMBERS, "1 7 0 3 @2 'n2/eu 20 21 4 @1 'n1 10 11 8 @3 'n3/us 30 31 0");
+    say_table(2, "1 7 0 3 @2 'n2/eu 20 21 4 @1 'n1 10 11 8 @3 'n3/us 30 31 0");
 #define ALL " (5 n5/eu 1000000 1) (2 n2/eu 20 21 recovered) (3 n3/us 30 31) (1 n1 10 11 absent)"
     expect("dial n2 for all; " IS(2, "up") "; " IS(1, "down") "; dial n3; " IS(3, "up") "; save" ALL);
     set_link("n2", true);
     expect("n2: table asks answers 7" ALL "; n2: digest whole");
     watch(LINKS | LOG | SAVES | SENT(MEMBERS) | SENT(DIGEST));
-    say(2, MESSAGE_MEMBERS, "0 0 0 1 @2 'n2/eu 20 22 4");
+    say_table(2, "0 0 0 1 @2 'n2/eu 20 22 4");
     expect("");
     ask_for_table(2);
-    say(2, MESSAGE_MEMBERS, "0 8 0 0");
+    say_table(2, "0 8 0 0");
     expect("n2: table; n2: table answers 8");
     set_link("n2", false);
     expect("");
@@ -45,11 +46,11 @@ static void a_member_without_a_usable_address_is_not_dialled(void **state) {
     (void)state;
     start();
     watch(LINKS);
-    say(2, MESSAGE_MEMBERS, "0 0 0 2 @2 ' 1 1 0 @3 'n5 1 1 0");
+    say_table(2, "0 0 0 2 @2 ' 1 1 0 @3 'n5 1 1 0");
     run(15000);
     expect("");
     watch(LINKS | LOG);
-    say(4, MESSAGE_MEMBERS, "0 0 0 1 @4 'bad 1 1 0");
+    say_table(4, "0 0 0 1 @4 'bad 1 1 0");
     expect("cannot connect to \"bad\": not an address host:port; member 0000000000000004 at bad is up");
 }
 
@@ -57,19 +58,19 @@ static void malformed_tables_are_refused_at_exact_limits(void **state) {
     (void)state;
     start_with(1);
     watch(SENT(MEMBERS));
-    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2 1 1 32");
-    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2 9223372036854775808 1 0");
-    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 '%0*d 1 1 0", GOSSIP_ADDRESS_MAX, 0);
-    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2/%0*d 1 1 0", GOSSIP_REGION_MAX, 0);
-    say_malformed(1, MESSAGE_MEMBERS, "1 0 0 1 @2 'n2 1 1");
+    say_malformed_table(1, "1 0 0 1 @2 'n2 1 1 32");
+    say_malformed_table(1, "1 0 0 1 @2 'n2 9223372036854775808 1 0");
+    say_malformed_table(1, "1 0 0 1 @2 '%0*d 1 1 0", GOSSIP_ADDRESS_MAX, 0);
+    say_malformed_table(1, "1 0 0 1 @2 'n2/%0*d 1 1 0", GOSSIP_REGION_MAX, 0);
+    say_malformed_table(1, "1 0 0 1 @2 'n2 1 1");
     struct wire_writer w = message_of(MESSAGE_MEMBERS, "1 0 0 1 @2");
     wire_bytes(&w, bytes_of("n\0x", 3));
-    put_items(&w, "1 1 0");
-    assert_false(is_taken(1, w));
-    assert_false(is_taken(1, table_of(100, KNOWN_MAX + 2, ABSENT)));
+    put_items(&w, "1 1 0 0");
+    assert_false(is_taken(1, with_sender_info(1, w)));
+    assert_false(is_taken(1, table_of(1, 100, KNOWN_MAX + 2, ABSENT)));
     expect("");
     assert_int_equal(gossip_members(g, NULL, 0), 2);
-    say(1, MESSAGE_MEMBERS, "0 0 0 1 @2 '%0*d/%0*d 9223372036854775807 1 15", GOSSIP_ADDRESS_MAX - 1, 0, GOSSIP_REGION_MAX - 1, 0);
+    say_table(1, "0 0 0 1 @2 '%0*d/%0*d 9223372036854775807 1 15", GOSSIP_ADDRESS_MAX - 1, 0, GOSSIP_REGION_MAX - 1, 0);
     assert_int_equal(strlen(member(2)->address), GOSSIP_ADDRESS_MAX - 1);
     assert_int_equal(strlen(member(2)->region), GOSSIP_REGION_MAX - 1);
     tell_of_many(100, KNOWN_MAX + 1, ABSENT);
@@ -184,7 +185,7 @@ static void the_later_process_of_a_node_replaces_the_earlier_one(void **state) {
     }
 }
 
-static void a_node_outbids_its_former_processes_and_reports_a_twin(void **state) {
+static void a_node_outbids_its_former_processes(void **state) {
     (void)state;
     start_with(1);
     watch(LOG);
@@ -196,17 +197,15 @@ static void a_node_outbids_its_former_processes_and_reports_a_twin(void **state)
     assert_int_equal(g->own.epoch, 2000000);
     tell_of(1, SELF, 3000000, 1, 0);
     assert_int_equal(g->own.epoch, 3000001);
-    for (int i = 0; i <= 100; i++) {
-        tell_of(SELF, SELF, 7, 1, 0);
-        expect(i % 100 ? "" : "another process claims the node id 0000000000000005, from n5: give one of them another node-id");
-    }
-    assert_int_equal(g->stats.twins, 101);
+    tell_of(SELF, SELF, 7, 1, 0); /* it has the same home, so this is a late frame */
+    expect("");
+    assert_int_equal(g->stats.twins, 0);
 }
 
 static void the_node_that_answered_last_owns_an_address(void **state) {
     (void)state;
     start_with(2);
-    say(3, MESSAGE_MEMBERS, "0 0 0 1 @3 'n1 1 1 0");
+    say_table(3, "0 0 0 1 @3 'n1 1 1 0");
     watch(LINKS);
     run_until(999);
     sign_of_life(3);
@@ -260,7 +259,7 @@ static void a_link_that_ends_drops_its_queue_and_keeps_its_count_of_bytes(void *
 static void writes_go_to_another_region_as_soon_as_its_link_is_up(void **state) {
     (void)state;
     start();
-    say(1, MESSAGE_MEMBERS, "0 0 0 1 @1 'n1/us 1 1 0");
+    say_table(1, "0 0 0 1 @1 'n1/us 1 1 0");
     sign_of_life(1);
     set_link("n1", true);
     own_write(0, 1);
@@ -379,16 +378,16 @@ static void an_address_to_join_has_a_link_until_a_member_answers_there(void **st
     set_link("b", true);
     expect("0 b: table asks token 3; 1000 b: table asks token 3; 1100 b: table asks token 3");
     run_until(2000);
-    say(2, MESSAGE_MEMBERS, "0 0 4 1 @2 'n2 1 1 0"); /* there is no such token */
+    say_table(2, "0 0 4 1 @2 'n2 1 1 0"); /* there is no such token */
     expect("2000 dial n2 for all");
     run_until(2100);
-    say(2, MESSAGE_MEMBERS, "0 0 3 0");
+    say_table(2, "0 0 3 0");
     expect("2100 hang up b");
     run_until(12999);
     expect("12200 dial b"); /* the member is down */
     sign_of_life(2);
     expect(""); /* another node may be at the address now */
-    say(2, MESSAGE_MEMBERS, "0 0 1 0");
+    say_table(2, "0 0 1 0");
     expect("12999 hang up a");
 }
 
@@ -398,7 +397,7 @@ static void an_address_that_leads_to_this_node_is_tried_again_later(void **state
     start();
     set_link("name", true);
     watch(LINKS | SENT(MEMBERS) | TIMES);
-    say(SELF, MESSAGE_MEMBERS, "1 1 0 1 @5 'n5 1 1 0");
+    say_table(SELF, "1 1 0 1 @5 'n5 1 1 0");
     run(15000);
     expect("0 hang up name; 10000 dial name");
     assert_int_equal(link_to("name"), 0); /* the link was free again */
@@ -413,10 +412,12 @@ static void ten_join_messages_in_a_row_without_an_answer_are_logged(void **state
     set_link("a", true);
     watch(LOG | TIMES);
     run(5000);
-    say(STRANGER, MESSAGE_MEMBERS, "0 0 1 0");
+    say_table(STRANGER, "0 0 1 0");
     run(25000);
-    expect("15000 a accepts connections but does not answer. It may be loading its data or frozen, "
-           "or it cannot reach this node at n5 (gossip-advertise)");
+    const char *events = take_events(); /* gossip_one_way.c has the other lines */
+    assert_int_equal(count_in(events, "does not answer"), 1);
+    assert_non_null(strstr(events, "15000 a accepts connections but does not answer. It may be loading its data or frozen, "
+                                   "run a release before 0.5.0, or be unable to reach this node at n5 (gossip-advertise)"));
 }
 
 /* ----------------------------------------------- restarts and starting over */
@@ -688,7 +689,7 @@ static void a_far_member_that_returns_keeps_its_link_and_all_is_told_anew(void *
     (void)state;
     start();
     meet_in(1, "us");
-    say(1, MESSAGE_DIGEST, "0 0 0 7 1 1 0 %" PRId64 " 0", true_ms());
+    say(1, MESSAGE_DIGEST, "0 0 0 7 1 1 0 %" PRId64 " 0 ' 0 1", true_ms());
     say(1, MESSAGE_VIEWS, "1 0 0");
     run_until(10000);
     set_link("n1", true);
@@ -708,6 +709,7 @@ static void a_member_that_becomes_absent_frees_what_it_has_sent(void **state) {
     for (int round = 0; round < 2; round++) {
         struct wire_writer w = message_of(MESSAGE_DIGEST, "0 0 0 0 1 1 1 1 0 1 @9:1 1000000 0");
         wire_bytes(&w, bytes_of("us", 3));
+        put_items(&w, "0 1");
         assert_true(is_taken(1, w));
         for (uint32_t i = 0; i < 2 * SHARDS; i++) {
             w = message_of(MESSAGE_PULL, text_of("%u 7", i % SHARDS + 1));
@@ -815,7 +817,7 @@ static void a_node_is_refused_for_10_s_unless_it_gets_digests(void **state) {
     start_with(2);
     puppets.talks[1] = puppets.talks[2] = true;
     watch(CALLS | LOG);
-    say(1, MESSAGE_MEMBERS, "2 0 0 0");
+    say_table(1, "2 0 0 0");
     expect("the cluster refuses this node, because it already has its maximum of 201 members. Clients get the error LOADING until another node is "
            "stopped; refused");
     assert_int_equal(info_of(SELF).status, MEMBER_REFUSED);
@@ -824,7 +826,7 @@ static void a_node_is_refused_for_10_s_unless_it_gets_digests(void **state) {
     expect("the cluster, which may have 201 members, accepts this node again; accepted");
     watch(CALLS | TIMES);
     run_until(5000);
-    say(2, MESSAGE_MEMBERS, "2 0 0 0");
+    say_table(2, "2 0 0 0");
     run_until(20000);
     expect("10000 refused; 15000 accepted");
 }
@@ -839,7 +841,7 @@ int main(void) {
         puppet_test(a_member_lives_while_others_see_its_heartbeat_grow),
         puppet_test(a_member_that_leaves_is_hung_up_and_may_still_write_for_a_while),
         puppet_test(the_later_process_of_a_node_replaces_the_earlier_one),
-        puppet_test(a_node_outbids_its_former_processes_and_reports_a_twin),
+        puppet_test(a_node_outbids_its_former_processes),
         puppet_test(the_node_that_answered_last_owns_an_address),
         puppet_test(a_member_that_talks_but_has_no_connection_is_dialled_anew),
         puppet_test(a_link_that_ends_drops_its_queue_and_keeps_its_count_of_bytes),

@@ -4,7 +4,7 @@
 #include "test/unit/gossip_sides.h"
 
 static const char *contact, *cluster, *values[SIDES];
-static bool has_other_key, tells;
+static bool has_other_key;
 
 static const char *setting(void *self, uint32_t index, struct buf *value) {
     const char *text = values[(struct side *)self - sides];
@@ -14,7 +14,7 @@ static const char *setting(void *self, uint32_t index, struct buf *value) {
 }
 
 static void give_options(struct gossip_config *config) {
-    config->home = tells ? config->self.node : 0;
+    config->home = config->self.node;
     config->join = contact;
     config->cluster_name = cluster;
     config->setting = setting;
@@ -33,7 +33,6 @@ static int begin(void **state) {
     now_ms = 1000;
     adjust = give_options;
     has_other_key = false;
-    tells = true;
     memset((void *)values, 0, sizeof values);
     return 0;
 }
@@ -159,18 +158,6 @@ static void a_damaged_frame_does_not_stop_a_node_that_dials_itself(void **state)
     assert_int_equal(unfit(0), UNFIT_NOT);
 }
 
-static void a_node_that_sends_no_sender_info_is_known_by_its_frames(void **state) {
-    (void)state;
-    tells = false;
-    start_of(0, "shop", "1");
-    run(5000);
-    tells = true;
-    start_of(1, "other", "");
-    run(2000);
-    assert_int_equal(unfit(1), UNFIT_NAME);
-    assert_true(has_logged(&sides[1], "at 0 has another cluster-name"));
-}
-
 static void assert_differs(const char *options) {
     struct member_info all[2];
     for (int i = 0; i < 2; i++) {
@@ -207,7 +194,6 @@ int main(void) {
         CASE(a_stranger_without_the_key_stops_only_itself),
         CASE(silence_is_not_blamed_on_the_key),
         CASE(a_damaged_frame_does_not_stop_a_node_that_dials_itself),
-        CASE(a_node_that_sends_no_sender_info_is_known_by_its_frames),
         CASE(options_are_compared_whenever_they_change),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -138,6 +138,8 @@ static inline void start(struct side *s, struct side *other, uint64_t node, cons
     if (message_bytes_max) config.message_bytes_max = message_bytes_max;
     if (piece_bytes) config.piece_bytes = piece_bytes;
     config.address = address;
+    config.cluster_name = "c";
+    config.home = config.self.node;
     config.join = join;
     config.is_durable = is_sure;
     config.stored = stored;

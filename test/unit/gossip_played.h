@@ -34,7 +34,7 @@ static struct played {
     int pulled_from;
     uint64_t hashes[SHARDS_MOST], roots[SHARDS_MOST]; /* and its last audit */
     struct sealer sealer;
-    unsigned version;      /* of the frames that peers send; 0: that of the highest level */
+    unsigned version;      /* of the frames that peers send; 0: SEAL_VERSION */
     unsigned sent_version; /* of the node's last frame */
     bool urgent, taken; /* frames go to gossip_urgent; its last result */
     char note[400];
@@ -290,7 +290,7 @@ static inline void sends_part(int who, struct header h, struct bytes bytes) {
     struct buf part = {0};
     put_part(&part, who, h, bytes);
     t.frame.len = 0;
-    frame_seal(&config.keys, &t.sealer, t.version ? t.version : seal_version(FORMAT_LEVEL), buf_bytes(&part), &t.frame);
+    frame_seal(&config.keys, &t.sealer, t.version ? t.version : SEAL_VERSION, buf_bytes(&part), &t.frame);
     buf_fini(&part);
     t.peers[who].bytes_from += t.frame.len;
     frame_arrives();
@@ -339,6 +339,14 @@ static inline struct bytes finished(struct wire_writer *w) {
 #define says(who, ...) sends(who, message_of(__VA_ARGS__))
 #define ull(number) ((unsigned long long)(number))
 
+/* Sends a member table that has all up to its records. No clocks follow, and then the sender info. */
+static inline void sends_table(int who, struct wire_writer *w) {
+    wire_u64(w, 0);
+    put_sender_info(w, who);
+    sends(who, finished(w));
+}
+#define says_table(who, ...) sends_table(who, begun(MESSAGE_MEMBERS, __VA_ARGS__))
+
 /* A message of so many bytes that means nothing. */
 static inline struct wire_writer *filler(size_t len) {
     struct wire_writer *w = begun(MESSAGE_POSTS, " ");
@@ -360,12 +368,12 @@ struct digest {
     const char *unreached;
 };
 static inline void send_digest(int who, struct digest d) {
-    says(who, DIGEST, "%d %d %d %d %llu %llu %s %llu %d '%s' %d", d.heartbeat, d.flags, d.since, d.number, ull(stage.digest.vector_sum + !d.same_writes),
+    says(who, DIGEST, "%d %d %d %d %llu %llu %s %llu %d '%s' %d 1", d.heartbeat, d.flags, d.since, d.number, ull(stage.digest.vector_sum + !d.same_writes),
          ull(stage.digest.root_sum + !d.same_content), d.shards ? d.shards : "0", ull(true_ms()), d.taken, d.unreached ? d.unreached : "", d.point);
 }
 #define tells(who, ...) send_digest(who, (struct digest){__VA_ARGS__})
 
-static inline void introduce(int who, const char *region, int flags) { says(who, MEMBERS, "0 0 0 1 %c0 '%c/%s' 1 0 %d", who, who, region, flags); }
+static inline void introduce(int who, const char *region, int flags) { says_table(who, "0 0 0 1 %c0 '%c/%s' 1 0 %d", who, who, region, flags); }
 static inline void speaks(int who) { says(who, TAKEN, "0"); }
 
 static inline void meet(const char *letters, const char *region) {

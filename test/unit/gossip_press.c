@@ -117,7 +117,7 @@ static void only_a_majority_gives_up_a_member_and_never_a_larger_one(void **stat
         if (i) begin_anew();
         start_with_reset(2);
         gossip_evicts(g, rows[i].own);
-        if (rows[i].theirs) say(2, MESSAGE_MAXMEMORY, "%u 0", rows[i].theirs);
+        if (rows[i].theirs) say(2, MESSAGE_MAXMEMORY, "%u 0 0 0", rows[i].theirs);
         puppets.talks[1] = rows[i].majority;
         puppets.talks[2] = false;
         gossip_press(g, rows[i].press);

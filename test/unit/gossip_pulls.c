@@ -347,7 +347,6 @@ STORY(the_first_node_of_a_region_gets_a_second_to_pull_from_other_regions) {
 
 static struct bytes a_patch_of(int who) {
     struct shard *shard = shard_of(who, 1);
-    shard_set_level(shard, FORMAT_LEVEL);
     shard_patch(shard, shard_ref(shard, bytes_str("long")), 2000 + shard_own(shard), bytes_str("x"), now(NULL).wall_ms);
     return deltas_of(who);
 }
@@ -497,24 +496,6 @@ STORY(a_shard_is_pulled_again_after_a_slow_script) {
         expect("20 a: pull 1[]");
         assert_counted("pulls_sent 1");
     }
-}
-
-STORY(a_peer_with_increments_whose_reset_is_forgotten_is_told_to_start_over) {
-    begin("a", SENT(MEMBERS));
-    struct shard *theirs = shard_of('a', 0), *ours = shard_of('m', 0);
-    shard_set_level(ours, LEVEL_LIFETIMES); /* later levels drop these increments */
-    shard_increase(theirs, shard_ref(theirs, bytes_str("n")), 5, now(NULL).wall_ms);
-    sends('a', deltas_of('a'));
-    shard_delete(ours, shard_ref(ours, bytes_str("n")), now(NULL).wall_ms);
-    for (int i = 0; i < 3; i++) shard_stable(ours, shard_applied(ours));
-    shard_increase(theirs, shard_ref(theirs, bytes_str("n")), 3, now(NULL).wall_ms);
-    tells('a', .shards = "1 0 0 [a2]");
-    pass(150);
-    sends('a', answer_of('a', 0));
-    assert_counted("deltas_received 1 pulls_sent 1 voids 1");
-    expect("a: table");
-    assert_string_equal(t.note, "member 0000000000000061 at a has missed deletions that the cluster no longer remembers: it must drop its data and resync");
-    assert_int_equal(info_of('a').status, MEMBER_GONE);
 }
 
 /* ---------------------------------------------------------------- answers */
@@ -713,7 +694,6 @@ int main(void) {
         cmocka_unit_test(a_comparison_of_a_large_shard_is_asked_for_again_with_its_token),
         cmocka_unit_test(a_damaged_answer_makes_the_node_begin_again),
         cmocka_unit_test(a_shard_is_pulled_again_after_a_slow_script),
-        cmocka_unit_test(a_peer_with_increments_whose_reset_is_forgotten_is_told_to_start_over),
         cmocka_unit_test(small_answers_share_a_message),
         cmocka_unit_test(a_node_without_its_log_asks_for_cells_and_then_for_finer_ones),
         cmocka_unit_test(a_long_answer_goes_on_where_the_peer_says),

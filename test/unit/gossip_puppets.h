@@ -36,8 +36,8 @@ static struct puppets {
     bool busy;       /* links take no frames */
     char links[GOSSIP_LINKS][GOSSIP_ADDRESS_MAX];
     uint64_t watched;
+    bool hides_seek_numbers;
     uint64_t clock_token; /* of the last CLOCK that the node has sent */
-    unsigned level; /* of their frames, to which the node rises */
 } puppets;
 
 static inline struct replica_id id_of(int node) { return (struct replica_id){(uint64_t)node, 1 + (node < FEW ? puppets.restarts[node] : 0)}; }
@@ -89,6 +89,9 @@ static inline void show_table(struct wire_reader *r) {
         uint64_t node = read_node(r), wall_ms = wire_read_u64(r);
         if (puppets.watched & CLOCKS) append(" n%" PRIu64 "%+" PRId64, node, (int64_t)wall_ms - true_ms());
     }
+    struct sender_info info = {0};
+    sender_info_read(g, r, &info);
+    assert_true(info.is_supported);
 }
 
 static inline void read_digest(struct wire_reader *r) {
@@ -132,6 +135,7 @@ static inline void show_message(const char *to, struct bytes message) {
         append("%s: %s", to, name);
         if (kind == MESSAGE_MEMBERS) show_table(&r);
         if (kind == MESSAGE_DIGEST) show_digest(&r);
+        if (kind == MESSAGE_SEEK && puppets.hides_seek_numbers) (void)wire_read_u64(&r);
         while (kind != MESSAGE_PULL && kind != MESSAGE_DELTAS && r.at < r.end && !r.bad) show_item(&r);
     }
     assert_false(r.bad);
@@ -219,7 +223,7 @@ static inline void deliver(int node, struct wire_writer w, uint32_t parts, bool 
     struct buf part = {0}, frame = {0};
     put_header(&part, id_of(node), (struct header){.number = ++puppets.messages, .count = parts});
     wire_finish(&w, &part);
-    frame_seal(&config.keys, &(struct sealer){.count = puppets.messages}, seal_version(puppets.level), buf_bytes(&part), &frame);
+    frame_seal(&config.keys, &(struct sealer){.count = puppets.messages}, SEAL_VERSION, buf_bytes(&part), &frame);
     if (urgent) assert_true(gossip_urgent(g, buf_bytes(&frame), now(NULL)));
     else step((struct gossip_event){.kind = GOSSIP_FRAME, .frame = buf_bytes(&frame)});
     wire_fini(&w);
@@ -236,11 +240,22 @@ static inline bool is_taken(int node, struct wire_writer message) {
 #define say(node, kind, ...) assert_true(is_taken(node, message_of(kind, text_of(__VA_ARGS__))))
 #define say_malformed(node, kind, ...) assert_false(is_taken(node, message_of(kind, text_of(__VA_ARGS__))))
 
+/* Ends a member table that has all up to its clocks. */
+static inline struct wire_writer with_sender_info(int node, struct wire_writer table) {
+    put_sender_info(&table, node);
+    return table;
+}
+
+/* The items end with the records. No clocks follow, and then the sender info. */
+static inline struct wire_writer table_from(int node, const char *items) { return with_sender_info(node, message_of(MESSAGE_MEMBERS, text_of("%s 0", items))); }
+#define say_table(node, ...) assert_true(is_taken(node, table_from(node, text_of(__VA_ARGS__))))
+#define say_malformed_table(node, ...) assert_false(is_taken(node, table_from(node, text_of(__VA_ARGS__))))
+
 static inline void sign_of_life(int node) { say(node, MESSAGE_TAKEN, "0"); }
 
 /* A table with one record. */
 static inline void tell_of(int sender, int node, int epoch, int heartbeat, int flags) {
-    say(sender, MESSAGE_MEMBERS, "0 0 0 1 @%d 'n%d %d %d %d", node, node, epoch, heartbeat, flags);
+    say_table(sender, "0 0 0 1 @%d 'n%d %d %d %d", node, node, epoch, heartbeat, flags);
 }
 
 struct digest {
@@ -269,7 +284,7 @@ static inline void set_link(const char *address, bool up) { step((struct gossip_
 
 /* The puppet becomes a member with a connection. */
 static inline void meet_in(int node, const char *region) {
-    say(node, MESSAGE_MEMBERS, "0 0 0 1 @%d 'n%d%s%s 1 1 0", node, node, *region ? "/" : "", region);
+    say_table(node, "0 0 0 1 @%d 'n%d%s%s 1 1 0", node, node, *region ? "/" : "", region);
     set_link(text_of("n%d", node), true);
     sign_of_life(node);
 }
@@ -331,7 +346,6 @@ static inline uint64_t write_arrives(int node, uint32_t index, const char *key) 
 static inline int set_up(void **state) {
     (void)state;
     memset(&puppets, 0, sizeof puppets);
-    puppets.level = FORMAT_LEVEL;
     stage_begin(id_of(SELF), "n5", puppets.shards, SHARDS);
     config.transport = (struct transport_port){on_dial, on_hangup, on_send, on_broadcast, NULL};
     config.note = on_note, config.acked = on_acked, config.wake = on_wake, config.applied.members = on_save;

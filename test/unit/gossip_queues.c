@@ -52,7 +52,6 @@ STORY(bytes_beyond_the_budget_count_as_used_memory_up_to_half_of_the_limit) {
 
 STORY(a_full_window_stops_a_pass_over_the_shards_and_the_next_shard_goes_first) {
     begin_limited("a", SENT(DELTAS));
-    member_of_node(g, 'a')->levels.highest = FORMAT_LEVEL;
     transfer_broadcast(g, filler(3 * MB - 1000));
     writes('m', 0, 70000);
     publishes(1, 1);
@@ -65,18 +64,10 @@ STORY(a_full_window_stops_a_pass_over_the_shards_and_the_next_shard_goes_first) 
     expect("all: deltas 1; all: deltas 0");
 }
 
-STORY(an_earlier_release_keeps_the_window_for_which_it_confirms) {
-    begin_limited("a", SENT(DELTAS));
-    member_of_node(g, 'a')->levels.highest = LEVEL_LIFETIMES;
-    transfer_broadcast(g, filler(4 * MB));
-    publishes(0, 1);
-    expect("all: deltas 0");
-}
-
 STORY(fetched_values_wait_as_names_while_the_outbox_is_full) {
-    begin_limited("a", SENT(FETCHED));
+    begin_limited("a", SENT(HELD));
     publishes(0, MB);
-    struct wire_writer *w = begun(MESSAGE_FETCH, " ");
+    struct wire_writer *w = begun(MESSAGE_SEEK, "1");
     for (int i = 0; i < 10; i++) {
         wire_u64(w, 1);
         wire_u64(w, shard_ref(shard_of('m', 0), bytes_str("m0")).hash);
@@ -120,6 +111,8 @@ STORY(published_messages_take_half_of_the_budget) {
     for (int i = 0; i < 7; i++)
         assert_int_equal(gossip_post(g, &(struct post){.text = bytes_of(text, sizeof text)}), i < 6 ? STATUS_OK : STATUS_ERR_BUSY);
     assert_int_equal(queues.bytes[QUEUE_PUBSUB], 6 * MB - QUEUE_STEP_BYTES);
+    tick();
+    confirms_all('a');                                      /* the window has no room for all of them */
     assert_in_range(counted(QUEUE_PUBSUB), 5 * MB, 6 * MB); /* they are sent, and kept until the peer confirms them */
     says('a', HEARD, "%d 6 0 0", (int)g->config.self.incarnation);
     assert_int_equal(counted(QUEUE_PUBSUB), 0);
@@ -130,7 +123,6 @@ int main(void) {
         cmocka_unit_test(frozen_peers_share_one_limit_and_leave_room_for_the_others),
         cmocka_unit_test(bytes_beyond_the_budget_count_as_used_memory_up_to_half_of_the_limit),
         cmocka_unit_test(a_full_window_stops_a_pass_over_the_shards_and_the_next_shard_goes_first),
-        cmocka_unit_test(an_earlier_release_keeps_the_window_for_which_it_confirms),
         cmocka_unit_test(fetched_values_wait_as_names_while_the_outbox_is_full),
         cmocka_unit_test(the_pieces_of_an_answer_follow_the_limit),
         cmocka_unit_test(few_large_shards_are_pulled_a_few_at_a_time),

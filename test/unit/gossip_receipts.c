@@ -42,20 +42,6 @@ STORY(a_write_for_which_a_client_waits_does_not_wait_for_its_batch) {
     expect("all: deltas 0 0?");
 }
 
-STORY(at_level_1_the_digest_that_asks_follows_the_write) {
-    config.level = LEVEL_FIRST;
-    t.version = seal_version(LEVEL_FIRST);
-    begin_heard("a");
-    for (int i = 0; i < 4; i++) writes('m', 0, 1);
-    tick();
-    writes('m', 0, 1);
-    skip_all();
-    gossip_expect_wait(g);
-    waits_for(0, 5);
-    tick();
-    expect("all: deltas 0; all: digest 0-1 asks 0[m5] 1[]");
-}
-
 STORY(a_large_value_that_is_held_back_is_asked_for_when_it_is_sent) {
     begin_heard("a");
     publishes(0, 100000);
@@ -156,7 +142,6 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_question_follows_the_write_in_its_message_and_is_asked_once),
         cmocka_unit_test(a_write_for_which_a_client_waits_does_not_wait_for_its_batch),
-        cmocka_unit_test(at_level_1_the_digest_that_asks_follows_the_write),
         cmocka_unit_test(a_large_value_that_is_held_back_is_asked_for_when_it_is_sent),
         cmocka_unit_test(one_batch_after_a_wait_asks_by_itself),
         cmocka_unit_test(a_peer_answers_with_what_it_has_applied_in_the_thread_that_reads),

@@ -27,7 +27,7 @@ static void a_sealed_frame_opens(void **state) {
         uint8_t plain[300];
         memset(plain, (int)len, sizeof plain);
         struct buf frame = {0}, opened = {0};
-        frame_seal(&ring, &sealer, seal_version(FORMAT_LEVEL), bytes_of(plain, len), &frame);
+        frame_seal(&ring, &sealer, SEAL_VERSION, bytes_of(plain, len), &frame);
         assert_int_equal(frame.len, len + SEAL_OVERHEAD_BYTES);
         assert_int_equal(frame_open(&ring, buf_bytes(&frame), &opened), STATUS_OK);
         assert_true(bytes_equal(buf_bytes(&opened), bytes_of(plain, len)));
@@ -41,7 +41,7 @@ static void any_changed_byte_is_refused(void **state) {
     struct keyring ring = ring_of(KEY_A, "c");
     struct sealer sealer = {0};
     struct buf frame = {0}, opened = {0};
-    frame_seal(&ring, &sealer, seal_version(FORMAT_LEVEL), bytes_str("the words"), &frame);
+    frame_seal(&ring, &sealer, SEAL_VERSION, bytes_str("the words"), &frame);
     for (size_t i = 0; i < frame.len; i++) {
         frame.data[i] ^= 0x10;
         assert_int_not_equal(frame_open(&ring, buf_bytes(&frame), &opened), STATUS_OK);
@@ -59,7 +59,7 @@ static void clusters_keys_and_versions_are_told_apart(void **state) {
     struct keyring a = ring_of(KEY_A, "c"), other_key = ring_of(KEY_B, "c"), other_name = ring_of(KEY_A, "d");
     struct sealer sealer = {0};
     struct buf frame = {0}, opened = {0};
-    frame_seal(&a, &sealer, seal_version(FORMAT_LEVEL), bytes_str("x"), &frame);
+    frame_seal(&a, &sealer, SEAL_VERSION, bytes_str("x"), &frame);
     assert_int_equal(frame_open(&other_key, buf_bytes(&frame), &opened), STATUS_ERR_KEY);
     assert_int_equal(frame_open(&other_name, buf_bytes(&frame), &opened), STATUS_ERR_CLUSTER);
     frame.data[4]++;
@@ -80,7 +80,7 @@ static void keys_rotate(void **state) {
         for (int to = from ? from - 1 : 0; to <= from + 1 && to < 3; to++) {
             struct sealer sealer = {0};
             struct buf frame = {0}, opened = {0};
-            frame_seal(rings[from], &sealer, seal_version(FORMAT_LEVEL), bytes_str("x"), &frame);
+            frame_seal(rings[from], &sealer, SEAL_VERSION, bytes_str("x"), &frame);
             enum status want = from == 2 && to == 0 ? STATUS_ERR_KEY : STATUS_OK;
             assert_int_equal(frame_open(rings[to], buf_bytes(&frame), &opened), want);
             buf_fini(&frame);
@@ -109,7 +109,7 @@ static void an_unused_place_of_the_keyring_is_no_key(void **state) {
     struct keyring ring = ring_of(KEY_A, "c"), zeros = ring;
     struct buf frame = {0}, opened = {0};
     memset(zeros.key, 0, sizeof zeros.key);
-    frame_seal(&zeros, &(struct sealer){0}, seal_version(FORMAT_LEVEL), bytes_str("forged"), &frame);
+    frame_seal(&zeros, &(struct sealer){0}, SEAL_VERSION, bytes_str("forged"), &frame);
     assert_int_equal(frame_open(&ring, buf_bytes(&frame), &opened), STATUS_ERR_KEY);
     buf_fini(&frame);
     buf_fini(&opened);

@@ -280,7 +280,7 @@ STORY(frames_for_which_clients_wait_are_taken_by_any_thread) {
     t.urgent = true;
     for (enum message_kind kind = 0; kind < MESSAGE_KINDS; kind++) {
         sends('a', finished(begun(kind, "0")));
-        assert_int_equal(t.taken, (SENT(DELTAS) | SENT(POSTS) | SENT(FETCH) | SENT(FETCHED) | SENT(SEEK) | SENT(HELD) | SENT(RECEIPT) | SENT(STREAM)) >> kind & 1);
+        assert_int_equal(t.taken, (SENT(DELTAS) | SENT(POSTS) | SENT(SEEK) | SENT(HELD) | SENT(RECEIPT) | SENT(STREAM)) >> kind & 1);
     }
     assert_int_equal(info_of('a').silent_ms, 0);
     says('s', DELTAS, "0");
@@ -422,7 +422,7 @@ STORY(each_process_has_its_own_nonces_and_a_later_epoch) {
     assert_true(g->own.epoch > epoch);
     for (uint64_t i = 0; i < 2; i++) {
         t.frame.len = 0;
-        frame_seal(&config.keys, &sealer, seal_version(FORMAT_LEVEL), bytes_str("x"), &t.frame);
+        frame_seal(&config.keys, &sealer, SEAL_VERSION, bytes_str("x"), &t.frame);
         assert_memory_equal(t.frame.data + 13, sealer.prefix, 16);
         assert_int_equal(take_big_endian(t.frame.data + 29, 8), i);
     }
@@ -443,7 +443,7 @@ STORY(a_member_is_described_by_its_last_digest) {
     begin("ab", 0);
     assert_string_equal(described('a'), "a/home up heard silent 0 digest -1 unacked 0 missing 0 behind 0");
     tells('a', .same_content = true);
-    says('a', MAXMEMORY, "1000 0 1");
+    says('a', MAXMEMORY, "1000 0 1 0");
     pass(7);
     assert_string_equal(described('a'), "a/home up heard same small clock silent 7 digest 7 unacked 0 missing 0 behind 0");
     for (uint32_t s = 0; s < 10; s++) publishes(s, 1), publishes(s, 1);

@@ -115,6 +115,8 @@ static inline struct side *start_in(int at, uint64_t node, const char *region) {
                                    .self = {node, ++dice},
                                    GOSSIP_CONFIG_DEFAULT};
     config.address = s->address;
+    config.cluster_name = "c";
+    config.home = (uint64_t)(s - sides) + 1;
     config.join = "0,1";
     config.region = region;
     config.refused = on_refused;

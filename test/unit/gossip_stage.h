@@ -69,7 +69,7 @@ static inline const char *take_events(void) {
 
 static inline const char *kind_name(uint64_t kind) {
     static const char *const names[MESSAGE_KINDS] = {"table", "deltas", "digest",  "pull", "answer", "audit",   "taken", "bundle", "awaited", "posts",
-                                                     "views", "fetch",  "fetched", "room", "count",  "counted", "ask",   "told",   "after",
+                                                     "views", [MESSAGE_MAXMEMORY] = "room", "count",  "counted", "ask",   "told",   "after",
                                                      "seek",  "held",   "uses",    "lacking", "lacked", [MESSAGE_RECEIPT] = "receipt",
                                                      [MESSAGE_QUERY] = "query", [MESSAGE_HAD] = "had", [MESSAGE_CLOCK] = "clock"};
     assert_true(kind < MESSAGE_KINDS);
@@ -139,6 +139,20 @@ static inline void put_header(struct buf *out, struct replica_id sender, struct 
     buf_put(out, head, sizeof head);
 }
 
+/* The sender info that follows the clocks in a member table (gossip/members/sender_info.c). The process is as old as the case, and its
+ * home is its node id. Its only setting has the name `setting`. */
+static inline void put_sender_info_with(struct wire_writer *w, int node, const char *setting) {
+    const uint64_t head[] = {SECTION_SENDER, (uint64_t)elapsed_ms(), (uint64_t)node, 0, 0, config.shard_count};
+    for (size_t i = 0; i < sizeof head / sizeof *head; i++) wire_u64(w, head[i]);
+    wire_bytes(w, bytes_str(config.cluster_name));
+    wire_u64(w, 1);
+    wire_bytes(w, bytes_str(setting));
+    wire_bytes(w, bytes_str(""));
+    wire_u64(w, 0);
+    wire_u64(w, NOTICE_NONE);
+}
+static inline void put_sender_info(struct wire_writer *w, int node) { put_sender_info_with(w, node, "store-hash"); }
+
 /* ----------------------------------------------------------------- the data */
 
 static inline uint32_t intern(struct replica_id id) {
@@ -175,13 +189,15 @@ static inline void stage_begin(struct replica_id self, const char *address, stru
     config = (struct gossip_config){.clock = {.now = now, .entropy = entropy}, .replicas = replicas_new(), .shards = shards, .shard_count = shard_count,
                                     .self = self, GOSSIP_CONFIG_DEFAULT};
     config.address = address;
+    config.cluster_name = "c";
+    config.home = self.node;
     config.retire.after_ms = 0; /* played members know no plans */
     config.self_index = intern(self);
 }
 
 static inline void make_keys(void) {
     keyring_well_known(&config.keys, KEYRING_GOSSIP);
-    keyring_cluster(&config.keys, bytes_str("c"), config.shard_count);
+    keyring_cluster(&config.keys, bytes_str(config.cluster_name), config.shard_count);
 }
 
 /* None may be locked any more. */

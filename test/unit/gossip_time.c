@@ -41,7 +41,6 @@ static int64_t now_ms; /* that have passed */
 static uint64_t dice;
 static bool cut[NODES][NODES]; /* [from][to] */
 static int64_t delay_ms[NODES][NODES]; /* besides LATENCY_MS */
-static unsigned level = FORMAT_LEVEL;
 static struct frame overheard[FRAMES];
 static size_t overheard_count;
 static bool overhears;
@@ -103,7 +102,8 @@ static void start_as(int index, uint64_t id, int64_t ahead_ms) {
                                    .shard_count = 1, .self = {id, ++dice}, GOSSIP_CONFIG_DEFAULT};
     config.address = n->address;
     config.join = index ? "0" : "1";
-    config.level = level;
+    config.cluster_name = "c";
+    config.home = (uint64_t)index + 1;
     config.note = note;
     config.arg = n;
     config.applied.members = keep_table;
@@ -179,7 +179,6 @@ static int clear(void **state) {
     while (overheard_count) buf_fini(&overheard[--overheard_count].bytes);
     memset(cut, 0, sizeof cut);
     memset(delay_ms, 0, sizeof delay_ms);
-    level = FORMAT_LEVEL;
     now_ms = 0;
     return 0;
 }
@@ -398,11 +397,10 @@ static void all_stay_right(int64_t ms, int64_t within_ms) {
 
 static void equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link(void **state) {
     static const int64_t rows[][2] = {{75, 75}, {800, 0}, {15000, 0}, {0, 15000}};
-    for (size_t i = 0; i < 2 * sizeof rows / sizeof *rows; i++) {
-        level = i % 2 ? LEVEL_FIRST : FORMAT_LEVEL;
-        delay_node_2(rows[i / 2][0], rows[i / 2][1]);
+    for (size_t i = 0; i < sizeof rows / sizeof *rows; i++) {
+        delay_node_2(rows[i][0], rows[i][1]);
         for (int n = 0; n < 3; n++) start(n, 0);
-        all_stay_right(3000 + 3 * (rows[i / 2][0] + rows[i / 2][1]), 0);
+        all_stay_right(3000 + 3 * (rows[i][0] + rows[i][1]), 0);
         assert_true(gossip_removes_expired(nodes[2].gossip));
         clear(state);
     }
@@ -410,12 +408,11 @@ static void equal_clocks_stay_exact_when_a_node_starts_on_a_slow_link(void **sta
 
 static void a_queue_that_grows_moves_no_time_whatever_the_clock_behind_it_shows(void **state) {
     static const int64_t wrong[] = {0, 5000, -5000};
-    for (size_t i = 0; i < 4 * sizeof wrong / sizeof *wrong; i++) {
-        level = i & 1 ? LEVEL_FIRST : FORMAT_LEVEL;
-        for (int n = 0; n < 3; n++) start(n, n == 2 ? wrong[i / 4] : 0);
+    for (size_t i = 0; i < 2 * sizeof wrong / sizeof *wrong; i++) {
+        for (int n = 0; n < 3; n++) start(n, n == 2 ? wrong[i / 2] : 0);
         run(1500);
         for (int64_t ms = 1500; ms <= 15000; ms += 1500) {
-            delay_node_2(i & 2 ? ms : 0, i & 2 ? 0 : ms);
+            delay_node_2(i & 1 ? ms : 0, i & 1 ? 0 : ms);
             all_stay_right(2000, NEAR_MS);
         }
         clear(state);
@@ -423,23 +420,19 @@ static void a_queue_that_grows_moves_no_time_whatever_the_clock_behind_it_shows(
 }
 
 static void a_far_node_with_a_wrong_clock_is_outvoted_before_it_has_joined(void **state) {
-    for (unsigned at = LEVEL_FIRST; at <= FORMAT_LEVEL; at++) {
-        level = at;
-        for (int n = 0; n < 2; n++) start(n, 0);
-        run(1500);
-        delay_node_2(75, 75);
-        start(2, HOUR_MS);
-        while (!gossip_has_joined(nodes[2].gossip)) run(1);
-        assert_in_range(now_ms, 1500, 2000);
-        assert_in_range(llabs(ahead(2)), 0, 80);
-        run(1500);
-        assert_int_equal(from(2), TIME_MAJORITY);
-        assert_int_equal(gossip_level(nodes[2].gossip), at);
-        nodes[2].ahead_ms = 0;
-        run(at == FORMAT_LEVEL ? 70000 : 0);
-        if (at == FORMAT_LEVEL) goes_by(2, 0, 0);
-        clear(state);
-    }
+    (void)state;
+    for (int n = 0; n < 2; n++) start(n, 0);
+    run(1500);
+    delay_node_2(75, 75);
+    start(2, HOUR_MS);
+    while (!gossip_has_joined(nodes[2].gossip)) run(1);
+    assert_in_range(now_ms, 1500, 2000);
+    assert_in_range(llabs(ahead(2)), 0, 80);
+    run(1500);
+    assert_int_equal(from(2), TIME_MAJORITY);
+    nodes[2].ahead_ms = 0;
+    run(70000);
+    goes_by(2, 0, 0);
 }
 
 int main(void) {

@@ -13,7 +13,10 @@ static const char *times(void) {
 }
 
 static int64_t ahead_of(int node) { return info_of(node).clock_offset_ms + gossip_now(g, now(NULL)).wall_ms - true_ms(); }
-static void tell_clock(int sender, int node, int64_t ahead_ms) { say(sender, MESSAGE_MEMBERS, "0 0 0 0 1 @%d %" PRId64, node, true_ms() + ahead_ms); }
+static struct wire_writer table_with_clock(int sender, int node, int64_t wall_ms) {
+    return with_sender_info(sender, message_of(MESSAGE_MEMBERS, text_of("0 0 0 0 1 @%d %" PRId64, node, wall_ms)));
+}
+static void tell_clock(int sender, int node, int64_t ahead_ms) { assert_true(is_taken(sender, table_with_clock(sender, node, true_ms() + ahead_ms))); }
 static void answer(int node, uint64_t token, int64_t ahead_ms) { say(node, MESSAGE_CLOCK, "%" PRIu64 " %" PRId64, token, true_ms() + ahead_ms); }
 
 /* A digest, and at once the answer to the question that it may cause. */
@@ -125,7 +128,7 @@ static void the_clock_of_a_member_that_is_down_only_counts_for_the_extremes(void
     watch(SENT(MEMBERS) | CLOCKS);
     shows(2, -4900);
     expect_times("undecided -5000 -4900 0 1000");
-    say(2, MESSAGE_MEMBERS, "1 0 0 0");
+    say_table(2, "1 0 0 0");
     expect("n2: table n2-4900");
     puppets.talks[2] = false;
     run(11000);
@@ -165,9 +168,9 @@ static void others_tell_the_clock_of_a_member_that_has_not_told_it_for_20_s(void
     expect_times("undecided 0 0 5000 6000");
     digest_from(1, .ahead_ms = 30);
     watch(SENT(MEMBERS) | CLOCKS);
-    say(1, MESSAGE_MEMBERS, "1 0 0 0");
+    say_table(1, "1 0 0 0");
     shows(2, 400);
-    say(1, MESSAGE_MEMBERS, "1 0 0 0");
+    say_table(1, "1 0 0 0");
     expect("n1: table n1+30; n1: table n1+30 n2+400");
     run_until(19999);
     tell_clock(1, 2, 600);
@@ -180,13 +183,13 @@ static void others_tell_the_clock_of_a_member_that_has_not_told_it_for_20_s(void
 static void absurd_clocks_are_neither_sent_nor_taken(void **state) {
     (void)state;
     start_with(1);
-    say_malformed(1, MESSAGE_MEMBERS, "0 0 0 0 1 @1 %" PRId64, WALL_MS_MAX + 1);
-    say_malformed(1, MESSAGE_DIGEST, "0 0 0 0 1 1 0 %" PRId64 " 0", WALL_MS_MAX + 1);
+    assert_false(is_taken(1, table_with_clock(1, 1, WALL_MS_MAX + 1)));
+    say_malformed(1, MESSAGE_DIGEST, "0 0 0 0 1 1 0 %" PRId64 " 0 ' 0 1", WALL_MS_MAX + 1);
     assert_false(info_of(1).clock_known);
     for (int count = MEMBERS_MAX; count <= MEMBERS_MAX + 1; count++) {
         struct wire_writer w = message_of(MESSAGE_MEMBERS, text_of("0 0 0 0 %d", count));
         for (int i = 0; i < count; i++) put_items(&w, text_of("@9 %" PRId64, WALL_MS_MAX));
-        assert_int_equal(is_taken(1, w), count == MEMBERS_MAX);
+        assert_int_equal(is_taken(1, with_sender_info(1, w)), count == MEMBERS_MAX);
     }
     stage.ahead_ms = -2 * START_MS;
     run(1000);

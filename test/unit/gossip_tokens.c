@@ -243,10 +243,10 @@ static void one_member_that_has_joined_is_enough(void **state) {
     (void)state;
     start_joining(3);
     digest_from(2, .point = 1, .joining = true, .flags = WANTS_ANSWER);
-    assert_false(gossip_has_joined(g) || stage.digest.joined);
+    assert_false(gossip_has_joined(g) || stage.digest.joined & 1);
     digest_from(1, .point = 1);
     digest_from(3, .point = 1, .has = {"@3:1"}, .flags = WANTS_ANSWER);
-    assert_true(gossip_has_joined(g) && stage.digest.joined);
+    assert_true(gossip_has_joined(g) && stage.digest.joined & 1);
     assert_int_equal(gossip_joining_left(g), 0);
 }
 
@@ -254,11 +254,11 @@ static void nodes_that_start_together_wait_for_each_other_but_not_for_the_dead(v
     (void)state;
     start_joining(2);
     gossip_recovered(g, (struct bytes){0});
-    say(1, MESSAGE_MEMBERS, "0 0 1 2 @3 'n3 1 1 %d @4 'n4 1 1 %d", ABSENT, LEFT);
+    say_table(1, "0 0 1 3 @3 'n3 1 1 %d @4 'n4 1 1 %d @5 'n5 1 0 0", ABSENT, LEFT);
     digest_from(1, .point = 1, .joining = true);
     assert_false(gossip_has_joined(g));
     digest_from(2, .point = 1, .joining = true);
-    assert_true(gossip_has_joined(g));
+    joins_at(2000); /* for two heartbeats, a link to node 3 might still show that nobody can dial this node (one_way.c) */
 }
 
 static void a_node_that_lacks_writes_waits_as_long_as_its_patience(void **state) {
@@ -282,10 +282,10 @@ static void a_node_joins_although_the_others_go_on_writing(void **state) {
     assert_true(gossip_has_joined(g));
 }
 
-static void a_member_of_an_earlier_version_is_judged_by_its_vectors(void **state) {
+static void a_member_that_tells_no_point_is_judged_by_its_vectors(void **state) {
     (void)state;
     start_joining(1);
-    say(1, MESSAGE_DIGEST, "0 0 0 0 1 1 1 1 0 1 @1:1 1000000 0");
+    say(1, MESSAGE_DIGEST, "0 0 0 0 1 1 1 1 0 1 @1:1 1000000 0 ' 0 1");
     assert_false(gossip_has_joined(g));
     write_arrives(1, 1, "k");
     assert_true(gossip_has_joined(g));
@@ -310,7 +310,7 @@ int main(void) {
         puppet_test(nodes_that_start_together_wait_for_each_other_but_not_for_the_dead),
         puppet_test(a_node_that_lacks_writes_waits_as_long_as_its_patience),
         puppet_test(a_node_joins_although_the_others_go_on_writing),
-        puppet_test(a_member_of_an_earlier_version_is_judged_by_its_vectors),
+        puppet_test(a_member_that_tells_no_point_is_judged_by_its_vectors),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
