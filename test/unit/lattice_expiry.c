@@ -164,7 +164,8 @@ static void a_write_beside_an_eviction_ends_too(void) {
     write_more(B);
     assert_int_equal(evict_all_by(A, (struct eviction){.how = EVICT_KEYS, .all_sizes = true}), 1);
     meet();
-    lives_until(END);
+    now = END; /* the remainder of a collection has gone already (lattice_whole.c) */
+    is_gone_for_good();
 }
 
 /* ------------------------------------------------ a value without one never ends */
@@ -281,7 +282,9 @@ static void a_loser_does_not_end_with_the_expiry_of_another_loser(void) {
         carry(A, B);
         carry(C, B);
         carry(A, C);
+        shard_set_peers(node[C], false, 0); /* or its DEL would also end the older strings that it has not seen */
         del(C, "k");
+        shard_set_peers(node[C], true, 0);
         meet();
         reads("stays");
         lives_for_ever();
@@ -564,6 +567,7 @@ static void nodes_agree_on_the_end_of_a_key_whatever_happens(void **state) {
     for (uint64_t seed = 1; seed <= 2000; seed++) {
         begin();
         rng_seed(&rng, seed);
+        pulls_after_gap = true;
         for (int step = 0; step < 30; step++, now += (int64_t)rng_below(&rng, 200)) {
             by_pull = rng_percent(&rng, 50);
             act((int)rng_below(&rng, ALL));

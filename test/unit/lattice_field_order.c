@@ -10,15 +10,9 @@
 #define REDIS_VALUE_BYTES 64
 #define KEY "hash"
 
-static int start(void **state) {
-    nodes_start(state);
-    for (int at = A; at < ALL; at++) shard_set_level(node[at], FORMAT_LEVEL);
-    return 0;
-}
-
 static void restart(void) {
     nodes_stop(NULL);
-    start(NULL);
+    nodes_start(NULL);
 }
 
 static const char *some_value(void) { return zeros(1 + (int)rng_below(&rng, REDIS_VALUE_BYTES)); }
@@ -309,21 +303,19 @@ static void any_bytes_are_harmless_as_an_order(void **state) {
     }
 }
 
-#define ORDER_CASE(name) cmocka_unit_test_setup_teardown(name, start, nodes_stop)
-
 int main(void) {
-    const struct CMUnitTest tests[] = {ORDER_CASE(each_way_to_a_peer_keeps_the_order_of_insertion),
-                                       ORDER_CASE(an_image_that_is_written_in_slices_has_the_last_order),
-                                       ORDER_CASE(an_old_image_does_not_undo_a_later_order),
-                                       ORDER_CASE(an_evicted_hash_comes_back_in_its_order),
-                                       ORDER_CASE(conflicts_move_no_field),
-                                       ORDER_CASE(a_field_that_a_peer_overwrites_twice_in_one_delta_stays),
-                                       ORDER_CASE(a_new_field_comes_after_one_that_was_overwritten_meanwhile),
-                                       ORDER_CASE(fields_that_two_nodes_add_are_in_the_order_of_their_clocks),
-                                       ORDER_CASE(a_restore_may_read_the_writes_of_the_later_node_first),
-                                       ORDER_CASE(a_pull_from_a_node_that_lacks_some_fields_moves_none),
-                                       ORDER_CASE(a_node_whose_clock_is_far_behind_adds_the_last_field),
-                                       ORDER_CASE(a_hash_with_more_or_longer_fields_takes_no_memory_for_an_order),
-                                       ORDER_CASE(any_bytes_are_harmless_as_an_order)};
+    const struct CMUnitTest tests[] = {CASE(each_way_to_a_peer_keeps_the_order_of_insertion),
+                                       CASE(an_image_that_is_written_in_slices_has_the_last_order),
+                                       CASE(an_old_image_does_not_undo_a_later_order),
+                                       CASE(an_evicted_hash_comes_back_in_its_order),
+                                       CASE(conflicts_move_no_field),
+                                       CASE(a_field_that_a_peer_overwrites_twice_in_one_delta_stays),
+                                       CASE(a_new_field_comes_after_one_that_was_overwritten_meanwhile),
+                                       CASE(fields_that_two_nodes_add_are_in_the_order_of_their_clocks),
+                                       CASE(a_restore_may_read_the_writes_of_the_later_node_first),
+                                       CASE(a_pull_from_a_node_that_lacks_some_fields_moves_none),
+                                       CASE(a_node_whose_clock_is_far_behind_adds_the_last_field),
+                                       CASE(a_hash_with_more_or_longer_fields_takes_no_memory_for_an_order),
+                                       CASE(any_bytes_are_harmless_as_an_order)};
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

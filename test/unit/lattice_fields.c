@@ -11,10 +11,7 @@
 static int begin(void **state) {
     struct cast *c = *state = mem_alloc(sizeof *c);
     cast_init(c, 1 << 20);
-    for (int i = 0; i < ALL; i++) {
-        shard_set_level(c->shard[i], LEVEL_LIFETIMES);
-        shard_set_peers(c->shard[i], true, 0);
-    }
+    for (int i = 0; i < ALL; i++) shard_set_peers(c->shard[i], true, 0);
     return 0;
 }
 

@@ -5,15 +5,6 @@
 
 #define END 90000
 
-static void set_level(unsigned level) {
-    for (int at = A; at < ALL; at++) shard_set_level(node[at], level);
-}
-
-static void begin(void) {
-    start_again();
-    set_level(FORMAT_LEVEL);
-}
-
 static void agrees(int at, int with) {
     const char *wrong = shard_recount(node[at], &(struct shard_facts){0});
     if (wrong) fail_msg("%s", wrong);
@@ -172,7 +163,7 @@ static void read_in_each_order(const struct saved *const four[4]) {
 
 static void images_and_deltas_give_all_values_in_any_order(void **state) {
     (void)state;
-    begin();
+    start_again();
     write_all_kinds(A);
     uint64_t middle = shard_own(node[A]);
     struct saved first[] = {delta_after(0), image_of(A, SIZE_MAX), image_of(A, 1000)}, ghosts[2] = {image_with_ghosts(SIZE_MAX)};
@@ -189,7 +180,7 @@ static void images_and_deltas_give_all_values_in_any_order(void **state) {
 
 static void a_delta_that_overlaps_an_image_gives_the_values_of_its_ghosts(void **state) {
     (void)state;
-    begin();
+    start_again();
     write_all_kinds(A);
     struct saved two[2] = {image_with_ghosts(SIZE_MAX)};
     change_some(A);
@@ -213,7 +204,7 @@ static void an_old_image_gives_no_value_to_the_ghost_of_a_later_write(void **sta
 
 static void a_long_answer_goes_on_while_values_come_back(void **state) {
     (void)state;
-    begin();
+    start_again();
     write_all_kinds(A);
     for (int i = 0; i < 30; i++) incr(A, nth(i));
     push(A, B);
@@ -229,7 +220,7 @@ static void a_long_answer_goes_on_while_values_come_back(void **state) {
 
 /* C is about to pull all kinds of keys from B. A has all values. */
 static void prepare(enum scope scope) {
-    begin();
+    start_again();
     set(B, "old", zeros(100));
     if (scope != SCOPE_ALL) push(B, C);
     write_all_kinds(B);
@@ -315,19 +306,16 @@ static void an_answer_for_a_small_node_is_right_whatever_happens_between_its_pie
 
 /* ------------------------------------------------------------------ databases */
 
-static void other_databases_have_no_ghosts_at_level_1(void **state) {
+static void other_databases_have_ghosts_and_settings_have_none(void **state) {
     (void)state;
-    for (unsigned level = LEVEL_FIRST; level <= FORMAT_LEVEL; level++, start_again()) {
-        set_level(level);
-        set(A, in_database(1, "k"), zeros(100));
-        set(A, in_database(DATABASE_SETTINGS, "k"), zeros(100));
-        struct pull p = pull_begin(A, B, 1);
-        pull_next(&p, SIZE_MAX);
-        evict_all(A);
-        for (int at = A; at <= B; at++) {
-            assert_int_equal(is_evicted(at, in_database(1, "k")), level > LEVEL_FIRST);
-            assert_int_equal(shard_evicted_count(node[at]), level > LEVEL_FIRST);
-        }
+    set(A, in_database(1, "k"), zeros(100));
+    set(A, in_database(DATABASE_SETTINGS, "k"), zeros(100));
+    struct pull p = pull_begin(A, B, 1);
+    pull_next(&p, SIZE_MAX);
+    evict_all(A);
+    for (int at = A; at <= B; at++) {
+        assert_true(is_evicted(at, in_database(1, "k")));
+        assert_int_equal(shard_evicted_count(node[at]), 1);
     }
 }
 
@@ -337,7 +325,7 @@ static void flushdb_deletes_the_ghosts_of_its_database_only(void **state) {
     static const int databases[] = {0, 1, DATABASES_MAX - 1};
     for (unsigned i = 0; i < 2 * COUNT(databases); i++) {
         int flushed = databases[i / 2], at = i % 2 ? B : C;
-        begin();
+        start_again();
         for (size_t k = 0; k < COUNT(databases); k++) {
             set_until(A, in_database(databases[k], "k"), END);
             hset(A, in_database(databases[k], "partial"), "f", zeros(100));
@@ -361,7 +349,7 @@ static void flushdb_deletes_the_ghosts_of_its_database_only(void **state) {
 
 static void flushdb_is_one_write_if_all_ghosts_are_of_its_database(void **state) {
     (void)state;
-    begin();
+    start_again();
     for (int i = 0; i < 5; i++) set(A, in_database(1, nth(i)), zeros(100));
     evict_everything(A);
     shard_flush_database(node[A], 1, now);
@@ -374,7 +362,7 @@ static void flushdb_is_one_write_if_all_ghosts_are_of_its_database(void **state)
 static void a_key_with_increments_keeps_them_and_its_expiry(void **state) {
     (void)state;
     int64_t expiry;
-    begin();
+    start_again();
     hincr(A, "h", "n");
     hset(A, "h", "f", zeros(200));
     expire(A, "h", END);
@@ -394,7 +382,7 @@ static void a_key_with_increments_keeps_them_and_its_expiry(void **state) {
 /* An answer has whole elements, so it brings the evicted value along with its rival. The expiry is an element of its own. */
 static void an_evicted_expiry_is_unsure_when_concurrent_values_are_back(void **state) {
     (void)state;
-    begin();
+    start_again();
     shard_set_until(node[A], named("k"), bytes_str(zeros(100)), END, now);
     push(A, B);
     evict_everything(A);
@@ -411,7 +399,7 @@ static void an_evicted_expiry_is_unsure_when_concurrent_values_are_back(void **s
 
 static void an_evicted_string_does_not_end_by_the_evicted_expiry_of_another_value(void **state) {
     (void)state;
-    begin();
+    start_again();
     set(A, "k", zeros(100));
     push(A, B);
     expire(A, "k", END);
@@ -434,7 +422,7 @@ static void an_evicted_key_with_a_deleted_counter_lives_until_its_end(void **sta
     (void)state;
     for (int persists = 0; persists < 2; persists++) {
         int64_t next_ms;
-        begin();
+        start_again();
         hincr(A, "h", "n");
         hset(A, "h", "f", zeros(200));
         hdel(A, "h", "n");
@@ -455,7 +443,7 @@ static void an_evicted_key_with_a_deleted_counter_lives_until_its_end(void **sta
 static void large_collections_are_evicted_and_come_back_in_their_order(void **state) {
     (void)state;
     enum { MANY = 2000 };
-    begin();
+    start_again();
     for (int i = 0; i < MANY; i++) {
         hset(A, "hash", nth(i), zeros(100));
         insert(A, "list", i % 2 ? 0 : i, text_of("%0100d", i));
@@ -563,7 +551,7 @@ int main(void) {
         CASE(a_long_answer_goes_on_while_values_come_back),
         CASE(a_small_node_gets_ghosts_for_large_values_in_each_scope),
         CASE(an_answer_for_a_small_node_is_right_whatever_happens_between_its_pieces),
-        CASE(other_databases_have_no_ghosts_at_level_1),
+        CASE(other_databases_have_ghosts_and_settings_have_none),
         CASE(flushdb_deletes_the_ghosts_of_its_database_only),
         CASE(flushdb_is_one_write_if_all_ghosts_are_of_its_database),
         CASE(a_key_with_increments_keeps_them_and_its_expiry),

@@ -39,7 +39,6 @@ static void evicting_an_expired_set_does_not_walk_its_ghosts_for_each_member(voi
 static void an_answer_with_evictions_reads_the_ghosts_of_an_unseen_set_a_few_times(void **state) {
     enum { MEMBERS = 2000 };
     (void)state;
-    story_level = LEVEL_REVIVAL;
     by_pull = by_cells_only = true;
     begin();
     for (int i = 0; i < MEMBERS; i++) sadd(A, "k", text_of("%050d", i));

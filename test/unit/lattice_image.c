@@ -161,7 +161,7 @@ static void slices_that_are_taken_give_an_image_that_can_be_read_in_pieces(void 
     (void)state;
     for (uint64_t seed = 1; seed <= 60; seed++, start_again()) {
         rng_seed(&rng, seed);
-        for (int at = A; at <= D; at++) shard_set_level(node[at], LEVEL_LIFETIMES);
+        for (int at = A; at <= D; at++) node[at]->config.has_raft_format = true;
         for (int i = 0; i < 200; i++) write_something(A);
         struct buf message = image_of_taken_slices();
         assert_true(read_in_pieces(C, buf_bytes(&message)));

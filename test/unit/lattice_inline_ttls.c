@@ -17,10 +17,7 @@ static int64_t now_ms;
 static void begin(void) {
     now_ms = INT64_C(1800000000000);
     cast_init(&cast, 1 << 26);
-    for (int at = 0; at < ALL; at++) {
-        shard_set_level(cast.shard[at], LEVEL_LIFETIMES);
-        shard_set_peers(cast.shard[at], true, 0);
-    }
+    for (int at = 0; at < ALL; at++) shard_set_peers(cast.shard[at], true, 0);
 }
 
 static struct key_ref hash(void) { return ref(&cast, A, "h"); }

@@ -5,10 +5,7 @@ enum { LARGE = 8, MANY = 100 };
 
 static int start(void **state) {
     nodes_start(state);
-    for (int at = A; at < ALL; at++) {
-        node[at]->config.large = LARGE;
-        shard_set_level(node[at], LEVEL_LIFETIMES);
-    }
+    for (int at = A; at < ALL; at++) node[at]->config.large = LARGE;
     return 0;
 }
 #undef CASE
@@ -192,7 +189,6 @@ static void writes_of_peers_to_a_reserved_key_wait(void **state) {
 
 static void a_copy_waits_for_the_delete_that_made_room_for_it(void **state) {
     (void)state;
-    for (int at = A; at <= C; at++) shard_set_level(node[at], LEVEL_SLICES);
     fill(A, "h", 0, 4);
     push(A, B), push(A, C);
     assert_true(del(B, "h"));

@@ -6,14 +6,6 @@
 
 enum { KEYS = 6, STEPS = 80, SEEDS = 150 };
 
-#define LEAN(name) cmocka_unit_test_setup_teardown(name, start, nodes_stop)
-
-static int start(void **state) {
-    nodes_start(state);
-    for (int at = A; at < ALL; at++) shard_set_level(node[at], LEVEL_FAR_GHOSTS);
-    return 0;
-}
-
 static size_t push_lean(int from, int to) { return lean_push(node[from], node[to], now); }
 static size_t fetch(int from, int to, const char *key) { return lean_fetch(node[from], node[to], named(key).hash); }
 static int below(int bound) { return (int)rng_below(&rng, (uint64_t)bound); }
@@ -79,7 +71,7 @@ static void push_whole(int from, int to) {
 static void lean_deltas_and_fetches_equal_whole_deltas(void **state) {
     (void)state;
     uint64_t ghosts = 0;
-    for (uint64_t seed = 0; seed < SEEDS; seed++, nodes_stop(NULL), start(NULL)) {
+    for (uint64_t seed = 0; seed < SEEDS; seed++, start_again()) {
         struct buf whole[STEPS], lean[STEPS];
         rng_seed(&rng, seed);
         for (int step = 0; step < STEPS; step++) {
@@ -119,7 +111,7 @@ static void change_sender(void) {
 
 static void no_piece_of_a_lean_answer_has_a_large_value(void **state) {
     (void)state;
-    for (uint64_t seed = 0; seed < SEEDS; seed++, nodes_stop(NULL), start(NULL)) {
+    for (uint64_t seed = 0; seed < SEEDS; seed++, start_again()) {
         rng_seed(&rng, seed);
         for (int round = 0; round < 4; round++) {
             for (int i = 0; i < 15; i++) change_sender();
@@ -235,11 +227,11 @@ static void a_lost_item_does_not_take_its_list_along(void **state) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        LEAN(lean_deltas_and_fetches_equal_whole_deltas),         LEAN(no_piece_of_a_lean_answer_has_a_large_value),
-        LEAN(a_lean_answer_ends_however_many_values_come_back),   LEAN(internal_keys_stay_whole),
-        LEAN(a_patch_changes_a_ghost_and_then_the_fetched_value), LEAN(only_the_missing_part_of_a_key_travels),
-        LEAN(a_purge_spares_the_ghost_of_a_concurrent_value),     LEAN(an_expiry_of_a_loser_does_not_remove_the_ghost_of_the_winner),
-        LEAN(a_lost_item_does_not_take_its_list_along),
+        CASE(lean_deltas_and_fetches_equal_whole_deltas),         CASE(no_piece_of_a_lean_answer_has_a_large_value),
+        CASE(a_lean_answer_ends_however_many_values_come_back),   CASE(internal_keys_stay_whole),
+        CASE(a_patch_changes_a_ghost_and_then_the_fetched_value), CASE(only_the_missing_part_of_a_key_travels),
+        CASE(a_purge_spares_the_ghost_of_a_concurrent_value),     CASE(an_expiry_of_a_loser_does_not_remove_the_ghost_of_the_winner),
+        CASE(a_lost_item_does_not_take_its_list_along),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

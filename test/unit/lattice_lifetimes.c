@@ -49,7 +49,6 @@ static void an_expiry_counts_if_its_node_is_behind_the_writes_of_the_key(void **
     (void)state;
     const int64_t hour = 3600000;
     for (int is_set = 0; is_set < 2; is_set++, start_again()) {
-        for (int at = A; at <= B; at++) shard_set_level(node[at], LEVEL_LIFETIMES);
         now = hour + 200;
         is_set ? sadd(A, "k", "m") : set(A, "k", "v");
         tell(&cast, A, B, 0);

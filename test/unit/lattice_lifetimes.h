@@ -2,7 +2,6 @@
 #ifndef ANNEAL_TEST_LATTICE_LIFETIMES_H
 #define ANNEAL_TEST_LATTICE_LIFETIMES_H
 
-#include "lattice/values/format.h"
 #include "test/unit/exchange.h"
 #include "test/unit/lattice_nodes.h"
 
@@ -13,16 +12,14 @@
 #define MANY 300        /* elements: too many for the small form */
 
 static bool by_pull, by_cells_only;
-static unsigned story_level = LEVEL_LIFETIMES;
+static bool pulls_after_gap; /* a delta may name a reset that its receiver lacks */
 
 /* -------------------------------------------------------------- the cluster */
 
 static inline void begin(void) {
     start_again();
-    for (int at = A; at < ALL; at++) {
-        shard_set_level(node[at], story_level);
-        shard_set_peers(node[at], true, 0);
-    }
+    pulls_after_gap = false;
+    for (int at = A; at < ALL; at++) shard_set_peers(node[at], true, 0);
 }
 
 static inline void recount(int at) {
@@ -61,7 +58,10 @@ static inline bool carry(int from, int to) {
     end_command(to);
     while (by_cells_only && replication_of(node[from])->log.count) shard_log_drop(node[from]);
     while (by_cells_only && replication_of(node[to])->log.count) shard_log_drop(node[to]);
-    (by_pull ? pull : push)(from, to);
+    if (by_pull || (pulls_after_gap && offer(from, to) == STATUS_ERR_GAP))
+        pull(from, to);
+    else if (!pulls_after_gap)
+        push(from, to);
     if (shard_has_void(node[to])) shard_remove_void(node[to], now, true);
     end_command(to);
     recount(to);
@@ -153,16 +153,6 @@ static inline void make_key(void) {
 }
 
 /* As gossip does it: the delta may have to wait for others. */
-static inline enum status offer(int from, int to) {
-    struct buf message = {0};
-    delta(&cast, from, to, &message);
-    struct wire_reader r = opened(to, &message);
-    enum status status = shard_offer_delta(node[to], &r, now);
-    wire_close(&r);
-    buf_fini(&message);
-    return status;
-}
-
 static inline void make_key_on_all(void) {
     make_key();
     meet();

@@ -648,8 +648,7 @@ static void keys_of_all_databases_are_deleted_alike_but_no_settings(void **state
     for (int i = 0; i < 300; i++) set(A, in_database(i % 3, nth(i)), zeros(100));
     for (int i = 0; i < 120; i++) assert_int_equal(evict_one((struct eviction){.how = EVICT_KEYS}), 1);
     for (unsigned database = 0; database < 3; database++) assert_in_range(shard_database_counts(node[A], database).keys, 48, 72);
-    uint64_t first = shard_database_counts(node[A], 0).keys;
-    assert_int_equal(evict_all(A), first);
+    assert_int_equal(evict_all(A), 300 - 120);
     for (int i = 0; i < 30; i++) evict_all_by(A, (struct eviction){.how = EVICT_KEYS});
     assert_int_equal(shard_key_count(node[A]), 1);
 }

@@ -109,7 +109,6 @@ static void diverge(uint64_t seed) {
     start_again();
     rng_seed(&rng, seed);
     for (int at = A; at < ALL; at++) node[at]->config.large = LARGE;
-    for (int at = A; at < ALL; at++) shard_set_level(node[at], LEVEL_LIFETIMES);
     write_some(B, 200);
     if (seed % 5) take_all(&cast, B, A);
     if (seed % 5) write_some(A, below(100));

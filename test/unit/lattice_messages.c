@@ -1,7 +1,8 @@
 /* Messages between replicas of a shard carry all that is needed and no more. Malformed messages are refused, and leave no trace.
  *
  * Messages are written as words:  7 a number   B:2 a dot   'k bytes   x32 so many bytes 0   @1 the clock after one tick in the first millisecond
- *                                 #k the hash of a key   .f the hash of a field of a hash   STRING a kind   NAMED+LIVE flags   ONE a total of 1 */
+ *                                 #k the hash of a key   .f the hash of a field of a hash   STRING a kind   NAMED+LIVE flags   ONE a total of 1
+ *                                 ^@1 that clock with MARK_FIRST */
 #include <ctype.h>
 
 #include "lattice/replication/conflicts.h"
@@ -17,10 +18,12 @@ static uint64_t number_of(const char *word) {
     } names[] = {{"FLUSH", KIND_FLUSH}, {"KEY", KIND_KEY},         {"STRING", KIND_STRING},     {"INCR", KIND_STRING_INC}, {"EXPIRY", KIND_EXPIRY},
                  {"FIELD", KIND_FIELD}, {"MEMBER", KIND_MEMBER},   {"ITEM", KIND_ITEM},         {"NAMED", FLAG_NAMED},     {"LIVE", FLAG_LIVE},
                  {"BY_LOG", SCOPE_NAMED}, {"REMOVED", FLAG_REMOVED}, {"COUNTS", FLAG_INCREMENTS}, {"EVICTED", FLAG_EVICTED}, {"BASE", FLAG_DATABASE},
-                 {"CELLS", SCOPE_CELLS},
+                 {"CELLS", SCOPE_CELLS}, {"DEL", FLAG_DEL}, {"RESETS", FLAG_RESETS},
+                 {"BY_CLIENT", KIND_KEY | REASON_DEL << CAUSE_SHIFT}, {"BEGAN", KIND_KEY | CAUSE_BASE << CAUSE_SHIFT},
                  {"WHOLE", SCOPE_ALL},  {"ONE", 2 * FIXED_ONE},    {"TWO", 4 * FIXED_ONE}};
     if (isdigit(*word)) return strtoull(word, NULL, 0);
     if (*word == '@') return CLOCK(1000) + number_of(word + 1);
+    if (*word == '^') return MARK_FIRST | number_of(word + 1);
     if (*word == '#') return named(word + 1).hash;
     if (*word == '.') return shard_field_hash(node[A], KIND_FIELD, bytes_str(word + 1));
     uint64_t sum = 0;
@@ -205,16 +208,16 @@ static void a_delta_has_the_last_write_of_each_element(void **state) {
     set(A, "k", "new");
     incr(A, "n");
     incr(A, "n");
-    a_tells_b("A:4 0 @3   2 STRING NAMED+LIVE 'k @1 'new   4 INCR NAMED+COUNTS 'n 1 A:4 3 @2 TWO 0 0   0");
+    a_tells_b("A:4 0 @3   2 STRING NAMED+LIVE 'k ^@1 'new   4 INCR NAMED+COUNTS 'n 1 A:4 3 ^@2 TWO 0 0   0");
     set(B, "k", "b");
     push(B, A);
     set(A, "k", "old");
     set(A, "k", "new");
-    a_tells_b("A:6 4 @6   1 STRING NAMED+REMOVED 'k 1 B:1   2 STRING NAMED+LIVE 'k @6 'new   0");
+    a_tells_b("A:6 4 @6   1 STRING NAMED+REMOVED 'k 1 B:1   2 STRING NAMED+LIVE 'k ^@6 'new   0");
     hset(A, "h", "f", "v");
     del(A, "h");
     del(A, "h");
-    a_tells_b("A:8 6 @8   1 FIELD 0 #h .f   2 KEY 0 #h   0");
+    a_tells_b("A:8 6 @8   1 FIELD 0 #h .f   2 KEY DEL #h   0");
 }
 
 static void a_delta_has_the_floors_of_a_deleted_key_once(void **state) {
@@ -225,8 +228,8 @@ static void a_delta_has_the_floors_of_a_deleted_key_once(void **state) {
     incr(A, "n");
     del(A, "n");
     del(A, "n");
-    a_tells_b("A:3 0 @3   1 KEY 0 #n   2 INCR NAMED+COUNTS 'n 1 A:2 2 @2 ONE 2 ONE   3 KEY 0 #n"
-              "   3 INCR NAMED+COUNTS 'n 2 A:2 2 @2 ONE 2 ONE B:0 0 0 0 1 ONE   0");
+    a_tells_b("A:3 0 @3   1 KEY DEL #n   2 INCR NAMED+COUNTS 'n 1 A:2 2 ^@2 ONE 2 ONE   3 KEY DEL #n"
+              "   3 INCR NAMED+COUNTS 'n 2 A:2 2 ^@2 ONE 2 ONE B:0 0 0 0 1 ONE   1 FLUSH RESETS 1 A:3   0");
 }
 
 static void a_removed_item_is_named_unless_its_key_is_long(void **state) {
@@ -405,14 +408,14 @@ static void an_answer_from_the_log_names_each_element_once(void **state) {
     set(B, "k", "new");
     set(C, "k", "c");
     push(C, B);
-    message_is(answer_of(B, A), "BY_LOG 2 B:3 C:1 0 0 @2   2 B:3 #k STRING C:1 #k STRING   STRING NAMED 'k 2 B:3 @2 'new C:1 @0 'c 0   0");
+    message_is(answer_of(B, A), "BY_LOG 2 B:3 C:1 0 0 @2   2 B:3 #k STRING C:1 #k STRING   STRING NAMED 'k 2 B:3 ^@2 'new C:1 ^@0 'c 0   0");
     ask();
     push(C, A);
     end_pull(SIZE_MAX, STATUS_OK);
     assert_int_equal(replication_of(node[A])->log.count, 3);
     assert_int_equal(node[A]->clock, node[B]->clock);
     del(B, "k");
-    message_is(answer_of(B, A), "BY_LOG 2 B:4 C:1 0 0 @3   1 B:4 #k KEY   0");
+    message_is(answer_of(B, A), "BY_LOG 2 B:4 C:1 0 0 @3   1 B:4 #k BY_CLIENT   0");
     push(B, A);
     take_all(&cast, B, A);
     assert_int_equal(replication_of(node[A])->forgotten.count, 0);
@@ -426,7 +429,7 @@ static void an_answer_has_the_ghosts_that_the_asker_lacks_only(void **state) {
     hset(B, "h", "f", "v");
     evict_all(B);
     for (struct ghost_walk walk = ghosts_all(); ghosts_next(node[B], &walk, &ghost) && dot_counter(ghost.dot) != 2;) {}
-    message_is(answer_of(B, A), text_of("BY_LOG 1 B:2 0 0 @1   1 B:2 #h .f   FIELD EVICTED #h .f B:2 %llu   0", (unsigned long long)ghost.hash));
+    message_is(answer_of(B, A), text_of("BY_LOG 1 B:2 0 0 @1   2 B:2 #h .f B:1 #h BEGAN   FIELD EVICTED #h .f B:2 %llu   0", (unsigned long long)ghost.hash));
 }
 
 static void a_value_that_comes_with_its_own_ghost_is_not_evicted(void **state) {
@@ -559,10 +562,10 @@ static void later_passes_have_what_changed_in_larger_pieces(void **state) {
     for (int i = 0; i < 8; i++) set(B, nth(i), MARK);
     ask();
     for (int per_piece = 1; per_piece < 8; per_piece *= 2) {
-        for (int i = 0; i < 8 / per_piece; i++) assert_true(next_piece(24)); /* a key takes 24 bytes */
+        for (int i = 0; i < 8 / per_piece; i++) assert_true(next_piece(28)); /* a key takes 28 bytes */
         for (int i = 0; i < 8; i++) set(B, nth(i), MARK);
     }
-    assert_int_equal(end_pull(24, STATUS_OK), 32);
+    assert_int_equal(end_pull(28, STATUS_OK), 32);
     assert_int_equal(pull.pieces, 8 + 4 + 2 + 1);
 }
 
@@ -650,7 +653,7 @@ static void counters_stay_if_an_answer_has_them(void **state) {
     }
 }
 
-static void pieces_that_lack_a_forgotten_reset_are_refused(void **state) {
+static void pieces_that_lack_a_forgotten_reset_bring_back_no_count(void **state) {
     (void)state;
     for (int forgotten = 0; forgotten < 2; forgotten++, start_again()) {
         hincr(B, "n", "f");
@@ -660,7 +663,9 @@ static void pieces_that_lack_a_forgotten_reset_are_refused(void **state) {
         hincr(B, "n", "f");
         set(B, "k", "v");
         ask();
-        end_pull(1, forgotten ? STATUS_ERR_STALE : STATUS_OK);
+        pull.is_ahead = forgotten;
+        end_pull(1, STATUS_OK);
+        assert_int_equal(exists(A, "n"), !forgotten);
     }
 }
 
@@ -863,7 +868,7 @@ int main(void) {
         CASE(a_long_answer_begins_anew_if_its_pieces_cannot_be_mended),
         CASE(ghosts_on_either_side_are_merged_as_values),
         CASE(counters_stay_if_an_answer_has_them),
-        CASE(pieces_that_lack_a_forgotten_reset_are_refused),
+        CASE(pieces_that_lack_a_forgotten_reset_bring_back_no_count),
         CASE(a_write_that_came_after_the_pull_is_counted_if_the_answer_removes_it),
         CASE(cells_are_divided_until_a_part_has_about_one_element),
         CASE(a_cell_is_sent_whole_if_it_differs_and_none_of_its_parts_does),

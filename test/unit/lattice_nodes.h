@@ -149,4 +149,14 @@ static inline void give_back(int from, int to, const char *key) {
     buf_fini(&message);
 }
 
+static inline enum status offer(int from, int to) {
+    struct buf message = {0};
+    delta(&cast, from, to, &message);
+    struct wire_reader r = opened(to, &message);
+    enum status status = shard_offer_delta(node[to], &r, now);
+    wire_close(&r);
+    buf_fini(&message);
+    return status;
+}
+
 #endif

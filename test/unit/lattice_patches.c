@@ -4,10 +4,6 @@
 
 enum { LONG = 2000, HUGE = 100000 };
 
-static void raise_all(struct cast *c) {
-    for (int at = A; at < ALL; at++) shard_set_level(c->shard[at], FORMAT_LEVEL);
-}
-
 static struct bytes text_in(struct shard *shard, const char *key) {
     static struct scratch scratch;
     const struct key *found = shard_peek(shard, named(key), now);
@@ -38,7 +34,6 @@ static size_t send_expecting(int from, int to, enum status status) {
 static size_t send(int from, int to) { return send_expecting(from, to, STATUS_OK); }
 
 static void begin_with(size_t len) {
-    raise_all(&cast);
     patch(A, len - 1, "x");
     assert_in_range(send(A, B), len, len + 100);
 }
@@ -76,7 +71,6 @@ static void a_string_keeps_its_place_and_grows_in_few_steps(void **state) {
 static void a_string_of_set_with_an_expiry_and_a_tag_is_a_base(void **state) {
     (void)state;
     struct note note;
-    raise_all(&cast);
     shard_set_until(node[A], named("k"), bytes_str(zeros(LONG)), 5000, now);
     tag(A, "k", "t");
     send(A, B);
@@ -91,28 +85,8 @@ static void a_string_of_set_with_an_expiry_and_a_tag_is_a_base(void **state) {
     assert_int_equal(note.tag_count, 1);
 }
 
-static void level_1_gets_whole_values_with_the_old_hash(void **state) {
-    (void)state;
-    patch(A, LONG, "x");
-    expire(A, "k", 5000);
-    send(A, B);
-    for (int i = 0; i < 200; i++) append(A, zeros(100)); /* its length gets another byte */
-    patch(A, 30000, "end");
-    assert_in_range(send(A, B), 30003, 30100);
-    assert_true(key_is_plain(stored(A, "k")) && key_is_plain(stored(B, "k")));
-    assert_int_equal(text_in(node[B], "k").data[29999], 0);
-    assert_int_equal(text_in(node[B], "k").data[LONG], 'x');
-    assert_int_equal(key_expiry(stored(A, "k")), 5000);
-    assert_int_equal(shard_digest(node[A]), shard_digest(node[B]));
-    raise_all(&cast);
-    append(A, "raised");
-    assert_in_range(send(A, B), 6, 100);
-    assert_same(A, B);
-}
-
 static void a_short_string_stays_in_one_piece(void **state) {
     (void)state;
-    raise_all(&cast);
     patch(A, PATCHABLE_BYTES_MIN - 2, "x");
     assert_true(key_is_plain(stored(A, "k")));
     append(A, "y");
@@ -312,8 +286,6 @@ static void patches_come_to_the_same_as_whole_values(void **state) {
         struct game g = {0};
         rng_seed(&rng, seed);
         cast_init(&g.whole, 1 << 20);
-        raise_all(&g.whole);
-        raise_all(&cast);
         play(&g);
         for (int at = A; at < D; at++) store(&g, at);
         if (seed % 2) take_all(&cast, B, D); /* a checkpoint */
@@ -334,7 +306,6 @@ int main(void) {
         CASE(a_delta_has_the_changed_bytes_only),
         CASE(a_string_keeps_its_place_and_grows_in_few_steps),
         CASE(a_string_of_set_with_an_expiry_and_a_tag_is_a_base),
-        CASE(level_1_gets_whole_values_with_the_old_hash),
         CASE(a_short_string_stays_in_one_piece),
         CASE(a_patch_fits_a_value_that_a_pull_has_brought_meanwhile),
         CASE(a_node_that_has_deleted_the_base_pulls),

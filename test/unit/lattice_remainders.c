@@ -3,7 +3,6 @@
 
 static void a_write_wins_over_del_where_only_keys_with_an_expiry_were_evicted(void **state) {
     (void)state;
-    story_level = LEVEL_SAFE_EVICTION;
     begin();
     sadd(A, "session", "a");
     expire(A, "session", END);

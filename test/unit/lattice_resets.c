@@ -5,8 +5,7 @@
 
 static void add(int at, __int128 by) { shard_increase(node[at], named("k"), by, now); }
 
-static void begin_with(unsigned level, __int128 total) {
-    story_level = level;
+static void begin_with(__int128 total) {
     by_pull = false;
     begin();
     add(A, total);
@@ -24,7 +23,7 @@ static void compact(int at, uint64_t bytes_max) {
 
 static void an_increment_waits_for_the_set_before_it(void **state) {
     (void)state;
-    begin_with(LEVEL_COUNTER_RESETS, 5 * FIXED_ONE);
+    begin_with(5 * FIXED_ONE);
     shard_set(node[B], named("k"), bytes_str("100"), false, now);
     push(B, A);
     incr(A, "k");
@@ -38,21 +37,19 @@ static void an_increment_waits_for_the_set_before_it(void **state) {
 
 static void a_set_waits_for_a_reset_that_was_forgotten_before_its_node_pulled(void **state) {
     (void)state;
-    for (unsigned level = LEVEL_LIFETIMES; level <= LEVEL_COUNTER_RESETS; level++) {
-        begin_with(level, 5 * FIXED_ONE);
-        del(B, "k");
-        forget_all(B);
-        pull(B, D);
-        shard_set(node[D], named("k"), bytes_str("100"), false, now);
-        assert_int_equal(offer(D, C), level == LEVEL_COUNTER_RESETS ? STATUS_ERR_GAP : STATUS_OK);
-        pull(D, C);
-        has_text(&cast, C, "k", "100");
-    }
+    begin_with(5 * FIXED_ONE);
+    del(B, "k");
+    forget_all(B);
+    pull(B, D);
+    shard_set(node[D], named("k"), bytes_str("100"), false, now);
+    assert_int_equal(offer(D, C), STATUS_ERR_GAP);
+    pull(D, C);
+    has_text(&cast, C, "k", "100");
 }
 
 static void a_write_waits_for_no_other_writes(void **state) {
     (void)state;
-    begin_with(LEVEL_COUNTER_RESETS, FIXED_ONE);
+    begin_with(FIXED_ONE);
     del(B, "k");
     meet();
     incr(B, "k");
@@ -65,7 +62,7 @@ static void a_compact_floor_holds_on_every_way_and_goes_when_it_is_stable(void *
     (void)state;
     const __int128 amounts[] = {0, 5 * FIXED_ONE, -5 * FIXED_ONE, FIXED_ONE / 2, FIXED_ONE << 20, FIXED_ONE << 62};
     for (size_t i = 0; i < COUNT(amounts); i++) {
-        begin_with(LEVEL_COUNTER_RESETS, amounts[i]);
+        begin_with(amounts[i]);
         del(B, "k");
         compact(B, UINT64_MAX);
         assert_null(stored(B, "k"));
@@ -86,7 +83,7 @@ static void a_compact_floor_holds_on_every_way_and_goes_when_it_is_stable(void *
 
 static void a_member_that_knows_an_earlier_reset_does_not_undo_a_compact_one(void **state) {
     (void)state;
-    begin_with(LEVEL_COUNTER_RESETS, 5 * FIXED_ONE);
+    begin_with(5 * FIXED_ONE);
     del(B, "k");
     add(A, 2 * FIXED_ONE);
     meet();
@@ -101,7 +98,7 @@ static void a_member_that_knows_an_earlier_reset_does_not_undo_a_compact_one(voi
 
 static void a_pull_from_a_node_with_a_compact_floor_leaves_the_reset(void **state) {
     (void)state;
-    begin_with(LEVEL_COUNTER_RESETS, 5 * FIXED_ONE);
+    begin_with(5 * FIXED_ONE);
     del(B, "k");
     push(B, C);
     compact(B, UINT64_MAX);

@@ -120,7 +120,6 @@ static void live(uint64_t seed, bool is_watched, uint64_t states[STEPS]) {
     rng_seed(&rng, seed);
     told = 0;
     for (int at = A; at <= B; at++) {
-        node[at]->level = seed % 3 ? LEVEL_LIFETIMES : LEVEL_FIRST;
         node[at]->tells_all = is_watched;
         cache_of(node[at])->listener = &listener;
     }
@@ -219,7 +218,6 @@ static void live_with_sessions(uint64_t seed, uint64_t states[STEPS]) {
     rng_seed(&rng, seed);
     told = 0;
     for (int at = A; at <= C; at++) {
-        node[at]->level = seed % 2 ? LEVEL_LIFETIMES : LEVEL_THIRD;
         node[at]->hooks = &hooks;
         cache_of(node[at])->listener = &listener;
         set(at, "other", "keeps the table");
@@ -233,7 +231,8 @@ static void live_with_sessions(uint64_t seed, uint64_t states[STEPS]) {
         int from = rng_below(&rng, 3) ? (int)home : A + (int)rng_below(&rng, 3), to = A + (int)rng_below(&rng, 3);
         uint64_t own = shard_own(node[to]);
         if (from != to && !rng_below(&rng, 10)) take_all(&cast, from, to);
-        if (from != to && shard_own(node[from]) > applied(&cast, to, from)) push(from, to);
+        if (from != to && shard_own(node[from]) > applied(&cast, to, from) && offer(from, to) == STATUS_ERR_GAP)
+            take_all(&cast, from, to); /* the delta names a reset that has not come yet */
         states[i] = sessions_of(to);
         if (shard_has_void(node[to])) shard_remove_void(node[to], now, true);
         if (!rng_below(&rng, 10)) shard_expire_due(node[to], now, 0, SIZE_MAX, &(int64_t){0});

@@ -242,7 +242,7 @@ static void a_member_that_is_added_again_may_change_the_type(void **state) {
     cast_fini(&c);
 }
 
-static void the_last_member_takes_the_expiry_along(void **state) {
+static void a_member_added_beside_the_removal_of_the_last_one_keeps_the_expiry(void **state) {
     (void)state;
     struct cast c;
     cast_init(&c, 1 << 20);
@@ -254,9 +254,10 @@ static void the_last_member_takes_the_expiry_along(void **state) {
     tell(&c, B, A, 1000);
     tell(&c, A, B, 1000);
     for (int i = A; i <= B; i++) {
+        shard_remove_void(c.shard[i], 1000, true);
         struct key *key = shard_find(c.shard[i], ref(&c, i, "s"), 1000);
         assert_non_null(key);
-        assert_int_equal(key_expiry(key), EXPIRY_NEVER);
+        assert_int_equal(key_expiry(key), 9000);
     }
     cast_fini(&c);
 }
@@ -962,7 +963,7 @@ static void a_floor_that_is_ahead_comes_with_what_was_forgotten(void **state) {
 
 /* C counts 5, and 3 more that D alone hears of. A and B reset the 5; A forgets them, as if C were gone. D would tell A that C has counted
  * 8, and A does not know any more that 5 of them are reset. */
-static void an_answer_that_lacks_a_forgotten_reset_is_refused(void **state) {
+static void an_answer_that_lacks_a_forgotten_reset_brings_back_no_count(void **state) {
     (void)state;
     struct cast c;
     struct shard_summary asked;
@@ -980,9 +981,9 @@ static void an_answer_that_lacks_a_forgotten_reset_is_refused(void **state) {
     shard_summarise(c.shard[A], false, &asked);
     answer(&c, D, &asked, &message);
     assert_int_equal(wire_open(&r, buf_bytes(&message), c.replicas[A]), STATUS_OK);
-    assert_int_equal(shard_read_answer(c.shard[A], &r, &asked, 1000), STATUS_ERR_STALE);
+    assert_int_equal(shard_read_answer(c.shard[A], &r, &asked, 1000), STATUS_OK);
     assert_int_equal(type_at(&c, A, "n"), KEY_NONE);
-    assert_int_equal(applied(&c, A, C), 1);
+    assert_int_equal(applied(&c, A, C), 2);
     take_all(&c, D, B);
     has_text(&c, B, "n", "3");
     wire_close(&r);
@@ -1697,7 +1698,7 @@ int main(void) {
         cmocka_unit_test(emptied_by_members_a_key_shows_the_type_behind),
         cmocka_unit_test(hearing_of_a_later_clock_moves_our_own),
         cmocka_unit_test(a_clock_that_is_far_ahead_does_not_take_ours_along),
-        cmocka_unit_test(the_last_member_takes_the_expiry_along),
+        cmocka_unit_test(a_member_added_beside_the_removal_of_the_last_one_keeps_the_expiry),
         cmocka_unit_test(a_member_that_is_added_again_may_change_the_type),
         cmocka_unit_test(writes_that_the_sender_has_removed_are_removed),
         cmocka_unit_test(forgotten_increments_stay_forgotten),
@@ -1706,7 +1707,7 @@ int main(void) {
         cmocka_unit_test(a_floor_waits_for_what_it_resets),
         cmocka_unit_test(an_answer_by_cells_brings_floors_where_all_is_equal),
         cmocka_unit_test(an_answer_leaves_floors_that_its_sender_could_not_know),
-        cmocka_unit_test(an_old_floor_brings_nothing_back), cmocka_unit_test(an_answer_that_lacks_a_forgotten_reset_is_refused),
+        cmocka_unit_test(an_old_floor_brings_nothing_back), cmocka_unit_test(an_answer_that_lacks_a_forgotten_reset_brings_back_no_count),
         cmocka_unit_test(expiries_are_put_off_among_many_keys_as_among_few),
         cmocka_unit_test(contexts_of_flushes_count_as_log),
         cmocka_unit_test(a_large_key_is_removed),

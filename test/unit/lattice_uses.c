@@ -6,7 +6,6 @@
 static const struct eviction shared = {.how = EVICT_SHARED, .heard = true};
 
 static void share(int at, struct sharing sharing) {
-    shard_set_level(node[at], FORMAT_LEVEL);
     shard_watch_use(node[at], true);
     shard_share_uses(node[at], sharing);
 }

@@ -847,7 +847,6 @@ int main(void) {
         STORY(a_removed_field_stays_absent_after_a_clock_was_ahead),
         STORY(a_copy_that_a_clock_far_ahead_has_left_unfinished_ends),
     };
-    story_level = LEVEL_SAFE_EVICTION;
     for (size_t i = 0; i < COUNT(tests); i++) tests[i].test_func = run_by_cells_too;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }
