@@ -104,7 +104,6 @@ static void open_side(struct partner *s, uint64_t id, const char *address, const
     config.gossip.transport = (struct transport_port){dial, hangup, send_frame, broadcast, s};
     config.gossip.address = address;
     config.gossip.join = join;
-    config.gossip.level = FORMAT_LEVEL;
     s->node = node_new(&config);
     struct config *options = config_new(option_table, OPTION_COUNT);
     struct buf error = {0};

@@ -329,7 +329,7 @@ static inline void boot_quietly(void) {
 
 static inline struct thing *put_object(const char *key, enum object_kind kind, struct bytes head, struct bytes plain) {
     struct buf object = {0};
-    object_write(LEVEL_FIRST, kind, (const uint8_t[OBJECT_NONCE_BYTES]){0}, head, plain, &world.options.keys, &object);
+    object_write(kind, (const uint8_t[OBJECT_NONCE_BYTES]){0}, head, plain, &world.options.keys, &object);
     struct thing *t = put_thing(bytes_str(key), buf_bytes(&object));
     buf_fini(&object);
     return t;

@@ -187,7 +187,6 @@ static void a_key_that_a_peer_has_evicted_for_good_is_told(void **state) {
     (void)state;
     told("HSET h f 1", "new h, hset h");
     struct shard *shard = lock_shard_of(other, "h");
-    shard_set_level(shard, LEVEL_EVICTED_NAMES);
     shard_evict_key(shard, &(struct eviction){.how = EVICT_KEYS}, shard_ref(shard, bytes_str("h")).hash, node_now(other).wall_ms);
     shard_unlock(shard);
     told("EXISTS h", "evicted h");

@@ -90,7 +90,6 @@ static void open_both(const char *first, const char *second) {
     b->node->room.stays_empty = true;
     ask(a, "PING"), ask(b, "PING");
     live_ms(4000);
-    assert_int_equal(gossip_level(a->node->gossip), FORMAT_LEVEL);
 }
 
 static void close_both(void) {

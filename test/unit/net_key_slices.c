@@ -13,7 +13,6 @@ static struct place enter(struct node *node) {
     struct place place = {0};
     place.shard = node->shards[node_locate(node, bytes_str("k"), &place.ref)];
     shard_lock(place.shard);
-    shard_set_level(place.shard, LEVEL_SLICES);
     place.key = shard_peek(place.shard, place.ref, wall_ms);
     return place;
 }

@@ -29,19 +29,29 @@ static void receive(struct bytes bytes) {
     upstream_step(p->host.upstream);
 }
 
-static void receive_item(const char *replies, enum link_item item, const uint64_t *numbers, size_t count, const char *text) {
-    struct channel channel;
+/* Clears the channel. */
+static void receive_frames(const char *replies, struct channel *channel) {
     struct buf bytes = {0};
-    channel_init(&channel);
     buf_put_str(&bytes, replies);
-    link_send_text(&channel, item, numbers, count, bytes_str(text));
-    channel_write(&channel, 0, &bytes);
+    channel_write(channel, 0, &bytes);
     receive(buf_bytes(&bytes));
-    channel_clear(&channel);
+    channel_clear(channel);
     buf_fini(&bytes);
 }
 
-static void greet(const char *replies, const char *user) { receive_item(replies, LINK_GREETING, (uint64_t[]){1, 16, 1000}, 3, user); }
+static void receive_item(const char *replies, enum link_item item, const uint64_t *numbers, size_t count, const char *text) {
+    struct channel channel;
+    channel_init(&channel);
+    link_send_text(&channel, item, numbers, count, bytes_str(text));
+    receive_frames(replies, &channel);
+}
+
+static void greet(const char *replies, const char *user) {
+    struct channel channel;
+    channel_init(&channel);
+    link_send_greeting(&channel, (uint64_t[]){1, 16, 1000}, bytes_str(user), bytes_str("c"));
+    receive_frames(replies, &channel);
+}
 
 static void cut(void) {
     while (!open_socket) pass(STEP_US);
@@ -67,6 +77,15 @@ static void a_leaf_accepts_no_other_user(void **state) {
     greet("+OK\r\n+OK\r\n", "default ~* +@all");
     assert_int_equal(u->status.connections, 1);
     expect("the error", u->status.last_error, "...another user...");
+}
+
+static void a_leaf_refuses_a_member_without_a_revision(void **state) {
+    (void)state;
+    const struct upstream *u = go_online();
+    cut();
+    receive_item("+OK\r\n+OK\r\n", LINK_GREETING, (uint64_t[]){1, 16, 1000}, 3, "edge ~* +@all");
+    assert_int_equal(u->status.connections, 1);
+    expect("the error", u->status.last_error, "...it runs a release before 0.5.0; upgrade the members to 0.5.0 first...");
 }
 
 static void only_refusals_of_all_members_revoke(void **state) {
@@ -133,7 +152,7 @@ static void attach(void) {
 }
 
 static bool ping(void) {
-    buf_put(&a.query, (uint8_t[]){LEAF_LINK, 2, LINK_PING, 0}, 4);
+    buf_put(&a.query, (uint8_t[]){LEAF_LINK, 3, LINK_PING, 0, LEAF_REVISION}, 5);
     return send(&a, "");
 }
 
@@ -148,6 +167,14 @@ static void a_failed_login_makes_no_leaf_of_the_default_user(void **state) {
     talk(&a, "AUTH edge secret; ANNEAL LEAF 1 raw edge", "-WRONGPASS ... -ERR this connection is not logged in...");
     talk(&a, "ACL SETUSER edge on >secret +@all; AUTH edge secret; ANNEAL LEAF 1 raw", "+OK +OK -ERR this connection is not logged in...");
     talk(&a, "ANNEAL LEAF 1 raw edge more; ANNEAL LEAF 1 raw edge", SYNTAX " +OK");
+}
+
+static void a_member_refuses_a_leaf_without_a_revision(void **state) {
+    (void)state;
+    attach();
+    buf_put(&a.query, (uint8_t[]){LEAF_LINK, 2, LINK_PING, 0}, 4);
+    assert_false(send(&a, ""));
+    has_ended_with("the leaf runs a release before 0.5.0; upgrade it");
 }
 
 static void a_silent_leaf_is_disconnected(void **state) {
@@ -197,11 +224,13 @@ static int begin_member(void **state) {
 int main(void) {
     const struct CMUnitTest tests[] = {
         LEAF(a_leaf_accepts_no_other_user),
+        LEAF(a_leaf_refuses_a_member_without_a_revision),
         LEAF(only_refusals_of_all_members_revoke),
         LEAF(black_holes_delay_only_the_first_errors),
         LEAF(a_leaf_that_is_dropped_again_and_again_dials_less_often),
         TALK_WITH(a_pause_of_the_leaf_is_no_far_link, "upstream one:1\nupstream-user edge"),
         MEMBER(a_failed_login_makes_no_leaf_of_the_default_user),
+        MEMBER(a_member_refuses_a_leaf_without_a_revision),
         MEMBER(a_silent_leaf_is_disconnected),
         MEMBER(a_leaf_may_leave_16_mb_unread),
         MEMBER(a_member_that_resyncs_serves_no_leaf),

@@ -12,10 +12,6 @@ static int begin(void **state) {
                                          .node_id = 2,
                                          .log_bytes_max = 1 << 20,
                                          .gossip = {GOSSIP_CONFIG_DEFAULT}});
-    for (uint32_t s = 0; s < far->shard_count; s++) {
-        shard_set_level(far->shards[s], LEVEL_FAR_GHOSTS);
-        shard_set_level(p->node->shards[s], LEVEL_FAR_GHOSTS);
-    }
     return 0;
 }
 

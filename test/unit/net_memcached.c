@@ -192,8 +192,6 @@ static void a_chosen_cas_holds_until_the_item_changes(void **state) {
         answer(&a, changes[i]);
         asks("md k C5;", "EX;");
     }
-    for (uint32_t i = 0; i < p->node->shard_count; i++) shard_set_level(p->node->shards[i], LEVEL_FIRST);
-    asks("ms u 0 E1;;ma u N9 E1;mg u N9 E1;md k I E1;mg u;", "SERVER_ERROR ... ANNEAL UPGRADE;SERVER_ERROR ...;SERVER_ERROR ...;SERVER_ERROR ...;EN;");
 }
 
 static void flags_tell_whether_and_when_an_item_was_read(void **state) {

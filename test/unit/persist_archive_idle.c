@@ -26,10 +26,10 @@ static void write_and_tell(int at, const char *value) {
 }
 
 /* Three nodes with the server's defaults. */
-static void start_cluster(unsigned level, int64_t idle_us) {
+static void start_cluster(int64_t idle_us) {
     open_world(&w, 1);
     w.options = (struct archive_config){ARCHIVE_CONFIG_DEFAULT, .idle_us = idle_us, .keys = w.options.keys, .place = "here"};
-    for (uint32_t i = 0; i < NODES; i++) archive_raise((node[i] = start(&w, i, i + 1))->archive, level);
+    for (uint32_t i = 0; i < NODES; i++) node[i] = start(&w, i, i + 1);
     hear_each_other();
     run(&w, SECOND);
     write_and_tell(0, "first");
@@ -38,7 +38,7 @@ static void start_cluster(unsigned level, int64_t idle_us) {
 
 static int begin(void **state) {
     (void)state;
-    start_cluster(FORMAT_LEVEL, IDLE_US);
+    start_cluster(IDLE_US);
     return 0;
 }
 
@@ -83,7 +83,7 @@ static void idle_nodes_send_few_requests_also_after_a_restart(void **state) {
     (void)state;
     assert_cheap_hour();
     stop(node[0]);
-    archive_raise((node[0] = start(&w, 0, 1))->archive, FORMAT_LEVEL);
+    node[0] = start(&w, 0, 1);
     hear_each_other();
     assert_true(reaches(&w, node[0], ARCHIVE_STREAMING, SECOND));
     run(&w, MINUTE);
@@ -136,6 +136,7 @@ static void a_node_that_is_only_in_the_store_is_found_and_then_followed_closely(
 
 static void the_stream_of_a_peer_that_is_partitioned_is_followed_at_once(void **state) {
     (void)state;
+    write_and_tell(2, "it has a stream");
     run(&w, 2 * HOUR);
     archive_alive(node[0]->archive, &node[1]->id, 1);
     run(&w, 2 * CHECK_US);
@@ -173,7 +174,7 @@ static void two_copies_that_start_together_are_both_refused(void **state) {
 static void an_idle_node_that_stands_still_is_replaced_and_then_stops(void **state) {
     (void)state;
     w.sites[0] = NULL;
-    assert_true(reaches(&w, start_elsewhere(), ARCHIVE_STREAMING, 35 * SECOND));
+    assert_true(reaches(&w, start_elsewhere(), ARCHIVE_STREAMING, 36 * SECOND)); /* it waits 34 s, and its requests take time */
     w.sites[0] = node[0];
     assert_true(reaches(&w, node[0], ARCHIVE_STOPPED, SECOND));
 }
@@ -198,24 +199,17 @@ static void a_busy_node_that_dies_is_replaced_soon(void **state) {
     assert_replaced_soon();
 }
 
-static void at_level_2_a_node_answers_within_the_wait_of_f74675ce(void **state) {
-    end(state);
-    start_cluster(LEVEL_LIFETIMES, IDLE_US);
-    assert_true(reaches(&w, start_elsewhere(), ARCHIVE_STOPPED, 5 * SECOND));
-}
-
 /* -------------------------------------------------------------------- costs */
 
 struct load {
     const char *name;
-    unsigned level;
     int writers;
     int64_t every_us, segment_us, idle_us;
 };
 
 static void print_cost(const struct load *load) {
     enum { HOURS = 12 };
-    start_cluster(load->level, load->idle_us);
+    start_cluster(load->idle_us);
     w.options.settings.segment_us = load->segment_us;
     for (int i = 0; i < NODES; i++) archive_set(node[i]->archive, &w.options.settings);
     w.dear_requests = w.cheap_requests = w.deletes = 0;
@@ -230,13 +224,12 @@ static void print_cost(const struct load *load) {
 
 static int print_costs(void) {
     static const struct load loads[] = {
-        {"no writes", FORMAT_LEVEL, 0, HOUR, SECOND / 2, IDLE_US},
-        {"one write a minute", FORMAT_LEVEL, 1, MINUTE, SECOND / 2, IDLE_US},
-        {"steady writes on each node", FORMAT_LEVEL, NODES, SECOND / 2, SECOND / 2, IDLE_US},
-        {"steady writes, `segment-interval-ms 5000`", FORMAT_LEVEL, NODES, 5 * SECOND, 5 * SECOND, IDLE_US},
-        {"steady writes, `segment-interval-ms 60000`", FORMAT_LEVEL, NODES, 5 * SECOND, MINUTE, IDLE_US},
-        {"no writes, at format level 2", LEVEL_LIFETIMES, 0, HOUR, SECOND / 2, IDLE_US},
-        {"no writes, `object-store-idle-ms 0`", FORMAT_LEVEL, 0, HOUR, SECOND / 2, 0},
+        {"no writes", 0, HOUR, SECOND / 2, IDLE_US},
+        {"one write a minute", 1, MINUTE, SECOND / 2, IDLE_US},
+        {"steady writes on each node", NODES, SECOND / 2, SECOND / 2, IDLE_US},
+        {"steady writes, `segment-interval-ms 5000`", NODES, 5 * SECOND, 5 * SECOND, IDLE_US},
+        {"steady writes, `segment-interval-ms 60000`", NODES, 5 * SECOND, MINUTE, IDLE_US},
+        {"no writes, `object-store-idle-ms 0`", 0, HOUR, SECOND / 2, 0},
     };
     puts("| three nodes, 30 days | PUT and LIST, millions | GET and HEAD, millions | DELETE, millions | US$ |\n|---|---|---|---|---|");
     for (size_t i = 0; i < sizeof loads / sizeof *loads; i++) print_cost(&loads[i]);
@@ -258,7 +251,6 @@ int main(int argc, char **argv) {
         TEST(an_idle_node_that_stands_still_is_replaced_and_then_stops),
         TEST(a_node_that_has_stopped_is_replaced_soon),
         TEST(a_busy_node_that_dies_is_replaced_soon),
-        TEST(at_level_2_a_node_answers_within_the_wait_of_f74675ce),
     };
     return argc > 1 && strcmp(argv[1], "costs") == 0 ? print_costs() : cmocka_run_group_tests(tests, NULL, NULL);
 }

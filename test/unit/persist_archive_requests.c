@@ -301,7 +301,7 @@ STORY(a_restart_in_the_same_place_does_not_wait_and_deletes_old_claims) {
     script.listed_late = "CREATE claim*";
     boot_and_pass(1500 * MS);
     EXPECT("LIST claim/1/; HEAD claim/1/3; GET claim/1/2; GET verdict/1/2; GET claim/1/1; GET verdict/1/1; CREATE claim/1/3 (here); LIST claim/1/; "
-           "HEAD claim/1/3; HEAD claim/1/5; HEAD claim/1/4; HEAD claim/1/3; CREATE verdict/1/3 (taken); @1; HEAD claim/1/4; LIST claim/1/");
+           "HEAD claim/1/3; HEAD claim/1/5; HEAD claim/1/4; HEAD claim/1/3; CREATE verdict/1/3 (taken); DELETE verdict/1/0; @1; HEAD claim/1/4; LIST claim/1/");
     thing("claim/1/3")->unlisted = false;
     pass(10 * SECOND);
     EXPECT("@2; HEAD claim/1/4; LIST claim/1/; DELETE verdict/1/1 & DELETE claim/1/1 & DELETE verdict/1/2 & DELETE claim/1/2; @3; HEAD claim/1/4; @4; "

@@ -58,7 +58,6 @@ static int begin(void **state) {
     start_two(&world, &a, &b);
     archive_alive(a->archive, &b->id, 1); /* or each would read the other's stream */
     archive_alive(b->archive, &a->id, 1);
-    for (int i = 0; i < SHARDS; i++) shard_set_level(a->shards[i], FORMAT_LEVEL);
     append(a, LONG);
     return 0;
 }

@@ -667,10 +667,10 @@ STORY(all_headers_are_checked_before_anything_is_read) {
     put_record(CHECKPOINT(1), RECORD_END, bytes_str(""));
     put_record(LOG(2), RECORD_HEADER, bytes_str("another\n"));
     start();
-    EXPECT("belongs to another cluster 'the files here are of \"another\", this is \"anneal 1, cluster c, 2 shards\"'");
+    EXPECT("belongs to another cluster 'the files here are of \"another\", this is \"anneal 3, cluster c, 2 shards\"'");
     put_record(CHECKPOINT(2), RECORD_HEADER, bytes_str(""));
     start();
-    EXPECT("belongs to another cluster 'the files here are of \"\", this is \"anneal 1, cluster c, 2 shards\"'");
+    EXPECT("belongs to another cluster 'the files here are of \"\", this is \"anneal 3, cluster c, 2 shards\"'");
 }
 
 STORY(damage_is_copied_a_mebibyte_at_a_time) {

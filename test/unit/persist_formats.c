@@ -80,7 +80,7 @@ static enum object_codec write_object(enum object_kind kind, size_t random, size
     rng_seed(&rng, 1);
     for (size_t i = 0; i < random; i++) body[i] = (uint8_t)rng_next(&rng);
     buf_fini(&text);
-    object_write(LEVEL_FIRST, kind, (const uint8_t[OBJECT_NONCE_BYTES]){1}, bytes_str(""), bytes_of(body, random + zeros), &keys, &text);
+    object_write(kind, (const uint8_t[OBJECT_NONCE_BYTES]){1}, bytes_str(""), bytes_of(body, random + zeros), &keys, &text);
     assert_int_equal(read_object(), STATUS_OK);
     assert_true(bytes_equal(buf_bytes(&plain), bytes_of(body, random + zeros)));
     mem_free(body);
@@ -139,12 +139,12 @@ STORY(a_head_says_how_many_bytes_it_needs) {
 
 STORY(encryption_depends_on_the_nonce_and_needs_a_key_that_is_in_use) {
     keys.count = 1;
-    object_write(LEVEL_FIRST, OBJECT_CLAIM, (const uint8_t[OBJECT_NONCE_BYTES]){1}, bytes_str(""), bytes_str("a secret"), &keys, &text);
-    object_write(LEVEL_FIRST, OBJECT_CLAIM, (const uint8_t[OBJECT_NONCE_BYTES]){2}, bytes_str(""), bytes_str("a secret"), &keys, &plain);
+    object_write(OBJECT_CLAIM, (const uint8_t[OBJECT_NONCE_BYTES]){1}, bytes_str(""), bytes_str("a secret"), &keys, &text);
+    object_write(OBJECT_CLAIM, (const uint8_t[OBJECT_NONCE_BYTES]){2}, bytes_str(""), bytes_str("a secret"), &keys, &plain);
     assert_memory_not_equal(text.data + OBJECT_FIXED_BYTES, plain.data + OBJECT_FIXED_BYTES, 8);
     for (size_t len = 0; len < 300; len += 10) {
         buf_fini(&text);
-        object_write(LEVEL_FIRST, OBJECT_CLAIM, object.nonce, bytes_of((uint8_t[300]){0}, len), bytes_str(""), &keys, &text);
+        object_write(OBJECT_CLAIM, object.nonce, bytes_of((uint8_t[300]){0}, len), bytes_str(""), &keys, &text);
         assert_true(text.len <= text.cap);
     }
     keys.count = 0;

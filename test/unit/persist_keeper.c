@@ -543,75 +543,23 @@ static void files_of_another_cluster_are_refused(void **state) {
     close_world(&w);
 }
 
-/* Notes the level of a header, or one 'd' for a row of other records. */
-static bool note_kind(void *arg, uint16_t kind, struct bytes payload) {
-    struct buf *kinds = arg;
-    uint8_t letter = kind == RECORD_HEADER ? (uint8_t)('0' + keeper_header_level(payload)) : 'd';
-    if (kind != RECORD_END && (letter != 'd' || kinds->data[kinds->len - 1] != 'd')) buf_put_byte(kinds, letter);
-    return true;
-}
-
-static void assert_records(struct world *w, const char *what, uint64_t number, const char *expected) {
-    char name[KEEPER_NAME_BYTES];
-    struct buf kinds = {0};
-    keeper_file_name(name, what, number);
-    assert_int_equal(journal_read(&w->disk, name, note_kind, NULL, &kinds, &(struct journal_report){0}), STATUS_OK);
-    buf_put_byte(&kinds, 0);
-    assert_string_equal((char *)kinds.data, expected);
-    buf_fini(&kinds);
-}
-
 static void commit_a_change(struct world *w) {
     for (uint64_t before = digest(w); digest(w) == before;) write_something(w);
     assert_int_equal(keeper_commit(w->keeper), STATUS_OK);
 }
 
-static void a_higher_level_is_in_the_log_before_its_data_and_survives_the_machine(void **state) {
-    (void)state;
-    struct world w;
-    open_world(&w, 1, SYNC_NO);
-    commit_a_change(&w);
-    keeper_raise(w.keeper, LEVEL_LIFETIMES);
-    commit_a_change(&w);
-    keeper_raise(w.keeper, FORMAT_LEVEL);
-    commit_a_change(&w);
-    assert_records(&w, KEEPER_LOG, 1, "1d2d3d");
-    restart_machine(&w);
-    assert_int_equal(keeper_level(w.keeper), FORMAT_LEVEL);
-    assert_records(&w, KEEPER_LOG, 2, "3");
-    close_world(&w);
-}
-
-static void a_checkpoint_in_the_making_follows_the_level(void **state) {
-    (void)state;
-    struct world w;
-    open_world(&w, 1, SYNC_NO);
-    commit_a_change(&w);
-    keeper_save(w.keeper, false);
-    steps(&w, 2);
-    keeper_raise(w.keeper, FORMAT_LEVEL);
-    steps(&w, 6);
-    assert_records(&w, KEEPER_CHECKPOINT, 2, "1d3d");
-    close_world(&w);
-}
-
-static void without_logs_the_level_is_kept_only_beside_a_checkpoint(void **state) {
-    (void)state;
-    struct world w = {.now = {1000000, 1000000}, .no_logs = true, .sim = disk_sim_new(24)};
-    rng_seed(&w.rng, 24);
-    w.disk = disk_sim_port(w.sim);
-    start(&w);
-    keeper_raise(w.keeper, FORMAT_LEVEL);
-    restart_machine(&w);
-    assert_int_equal(w.recovery.logs, 0);
-    commit_a_change(&w);
-    keeper_save(w.keeper, false);
-    steps(&w, 8);
-    assert_records(&w, KEEPER_CHECKPOINT, 1, "1d");
-    keeper_raise(w.keeper, FORMAT_LEVEL);
-    restart_machine(&w);
-    assert_int_equal(keeper_level(w.keeper), FORMAT_LEVEL);
-    close_world(&w);
+/* The log has only a header. */
+static void put_log_of_level(struct world *w, uint64_t number, unsigned level) {
+    char name[KEEPER_NAME_BYTES];
+    struct buf header = {0};
+    struct journal *log = journal_new(&w->disk);
+    keeper_file_name(name, KEEPER_LOG, number);
+    assert_int_equal(journal_start(log, name, false), STATUS_OK);
+    buf_printf(&header, KEEPER_HEADER, level, "c", SHARDS);
+    journal_add(log, RECORD_HEADER, buf_bytes(&header));
+    assert_int_equal(journal_sync(log), STATUS_OK);
+    journal_free(log);
+    buf_fini(&header);
 }
 
 static void files_of_an_unknown_level_are_refused(void **state) {
@@ -620,7 +568,7 @@ static void files_of_an_unknown_level_are_refused(void **state) {
     struct buf error = {0};
     open_world(&w, 1, SYNC_ALWAYS);
     commit_a_change(&w);
-    keeper_raise(w.keeper, FORMAT_LEVEL + 1);
+    put_log_of_level(&w, 2, FORMAT_LEVEL + 1);
     struct keeper_config config = {.disk = w.disk, .shards = w.shards, .shard_count = SHARDS, .replicas = replicas_new(), .cluster = "c", .logs = true};
     struct keeper *other = keeper_new(&config);
     assert_int_equal(keeper_recover(other, 0, &w.recovery, &error), STATUS_ERR_VERSION);
@@ -1161,7 +1109,6 @@ static void a_patch_is_logged_before_the_delete_of_a_peer_that_has_met_it(void *
     restart(&peer);
     open_world(&w, 2, SYNC_EVERYSEC);
     struct key_ref ref = shard_ref(w.shards[0], bytes_str("k"));
-    shard_set_level(w.shards[0], FORMAT_LEVEL);
     shard_patch(w.shards[0], ref, 2000, bytes_str("base"), w.now.wall_ms);
     keeper_dirty(w.keeper, 0);
     assert_int_equal(keeper_commit(w.keeper), STATUS_OK);
@@ -1189,7 +1136,6 @@ static void open_nodes(struct world *nodes, unsigned count, uint64_t seed) {
         open_world(&nodes[i], seed, SYNC_EVERYSEC);
         nodes[i].incarnation = UINT64_C(100) * (i + 1);
         restart(&nodes[i]);
-        shard_set_level(nodes[i].shards[0], FORMAT_LEVEL);
     }
 }
 
@@ -1283,7 +1229,6 @@ static void unwritten_records_stay_within_the_budget_of_a_full_node(void **state
         open_world(&w, 2, SYNC_EVERYSEC);
         w.queues = &queues;
         restart(&w);
-        shard_set_level(w.shards[0], FORMAT_LEVEL);
         for (int i = 0; i < 2 * patches; i++) shard_patch(w.shards[0], shard_ref(w.shards[0], bytes_str("long")), 2000, bytes_str("x"), w.now.wall_ms);
         for (uint8_t i = 0; i < 30; i++) {
             shard_set(peer.shards[0], shard_ref(w.shards[0], bytes_of(&i, 1)), bytes_of(value, sizeof value), false, w.now.wall_ms);
@@ -1561,9 +1506,6 @@ int main(void) {
         cmocka_unit_test(a_write_is_logged_with_the_value_that_it_replaced),
         cmocka_unit_test(the_same_damage_is_copied_once),
         cmocka_unit_test(files_of_another_cluster_are_refused),
-        cmocka_unit_test(a_higher_level_is_in_the_log_before_its_data_and_survives_the_machine),
-        cmocka_unit_test(a_checkpoint_in_the_making_follows_the_level),
-        cmocka_unit_test(without_logs_the_level_is_kept_only_beside_a_checkpoint),
         cmocka_unit_test(files_of_an_unknown_level_are_refused),
         cmocka_unit_test(a_checkpoint_leaves_one_file_and_an_empty_log),
         cmocka_unit_test(a_stray_file_with_the_greatest_number_hides_no_log),

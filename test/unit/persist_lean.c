@@ -10,7 +10,6 @@ static int begin(void **state) {
     (void)state;
     open_world(&w, 1);
     start_two(&w, &a, &b);
-    for (int s = 0; s < SHARDS; s++) shard_set_level(a->shards[s], LEVEL_FAR_GHOSTS), shard_set_level(b->shards[s], LEVEL_FAR_GHOSTS);
     return 0;
 }
 

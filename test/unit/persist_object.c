@@ -34,7 +34,7 @@ static void round_trip(enum object_kind kind, const struct keyring *keys, struct
     struct bytes head = bytes_str("head");
     size_t need;
     buf_put_str(&object, "before"); /* object_write must append */
-    object_write(LEVEL_FIRST, kind, NONCE, head, plain, keys, &object);
+    object_write(kind, NONCE, head, plain, keys, &object);
     struct bytes whole = bytes_of(object.data + 6, object.len - 6);
     assert_int_equal(object_read(whole, keys, &o, &back), STATUS_OK);
     assert_true(bytes_equal(buf_bytes(&back), plain));
@@ -83,7 +83,7 @@ static void damage_is_found(void **state) {
     for (int k = 0; k < 2; k++) {
         struct buf object = {0}, back = {0};
         struct object o;
-        object_write(LEVEL_FIRST, OBJECT_MANIFEST, NONCE, bytes_str("some head"), bytes_str("body body body body body body"), &keys[k], &object);
+        object_write(OBJECT_MANIFEST, NONCE, bytes_str("some head"), bytes_str("body body body body body body"), &keys[k], &object);
         for (size_t bit = 0; bit < object.len * 8; bit++) {
             object.data[bit / 8] ^= (uint8_t)(1u << bit % 8);
             assert_int_not_equal(object_read(buf_bytes(&object), &keys[k], &o, &back), STATUS_OK);
@@ -103,7 +103,7 @@ static void objects_of_other_clusters_and_keys_are_refused(void **state) {
                    other = keys_of(KEY_A, "d");
     struct buf object = {0}, back = {0};
     struct object o;
-    object_write(LEVEL_FIRST, OBJECT_CLAIM, NONCE, bytes_str("h"), bytes_str("b"), &a, &object);
+    object_write(OBJECT_CLAIM, NONCE, bytes_str("h"), bytes_str("b"), &a, &object);
     assert_int_equal(object_read(buf_bytes(&object), &b, &o, &back), STATUS_ERR_KEY);
     assert_int_equal(object_read(buf_bytes(&object), &none, &o, &back), STATUS_ERR_KEY);
     assert_int_equal(object_read(buf_bytes(&object), &other, &o, &back), STATUS_ERR_CLUSTER);
@@ -230,7 +230,7 @@ static void newer_versions_are_distinguished_from_damage(void **state) {
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         struct buf object = {0}, back = {0};
         struct object o;
-        object_write(LEVEL_FIRST, OBJECT_CLAIM, NONCE, (struct bytes){0}, bytes_str("body"), &keys, &object);
+        object_write(OBJECT_CLAIM, NONCE, (struct bytes){0}, bytes_str("body"), &keys, &object);
         object.data[cases[i].at] = cases[i].byte;
         uint32_t head = htole32(crc32c(0, bytes_of(object.data, HEAD_CRC_AT)));
         memcpy(object.data + HEAD_CRC_AT, &head, sizeof head);

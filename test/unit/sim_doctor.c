@@ -94,8 +94,7 @@ static void undone_logouts_are_found_exactly_and_the_line_ends_them(void **state
     const char *seeds = getenv("SEEDS");
     (void)state;
     for (uint64_t seed = 1; seed <= (seeds ? strtoull(seeds, NULL, 10) : 8); seed++) {
-        struct swarm swarm = {
-            .nodes = NODES, .loss = 10, .duplicates = 10, .reorders = 20, .level = 3, .regions = (int64_t)seed & 2, .far_us = 20000};
+        struct swarm swarm = {.nodes = NODES, .loss = 10, .duplicates = 10, .reorders = 20, .regions = (int64_t)seed & 2, .far_us = 20000};
         open_cluster(seed, &swarm);
         for (unsigned round = 0; round < ROUNDS; round++) {
             unsigned writer = draw(NODES), story = draw(STORIES);

@@ -41,7 +41,7 @@ static void users_are_logged_in_within_a_round_trip_among_old_cookies(void **sta
     const char *seeds = getenv("SEEDS");
     (void)state;
     for (uint64_t seed = 1; seed <= (seeds ? strtoull(seeds, NULL, 10) : 4); seed++) {
-        struct swarm swarm = {.nodes = NODES, .level = 3, .regions = REGIONS, .far_us = WAY_US};
+        struct swarm swarm = {.nodes = NODES, .regions = REGIONS, .far_us = WAY_US};
         open_cluster(seed, &swarm);
         ASK(0, "CONFIG", "SET", "ask-peers", "sess:");
         for (sent = answered = 0; sent < REQUESTS; serve_for(seed, 1 + draw(10))) {
