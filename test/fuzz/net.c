@@ -61,6 +61,7 @@ static void open_member(struct net *n, unsigned index, uint64_t log_bytes_max, c
     config.gossip.transport = (struct transport_port){dial, hangup, send, broadcast, node};
     config.gossip.address = node->address;
     config.gossip.region = region;
+    config.gossip.home = 1 + (uint64_t)(node - n->nodes);
     config.gossip.join = "n0:1,n1:1";
     config.gossip.message_bytes_max = 1 << 20;
     config.gossip.gone_ms = 30000;
@@ -132,7 +133,7 @@ void net_drop(struct net *n, unsigned at) {
 
 void net_open_frame(struct net *n, struct bytes frame, struct buf *plain) { CHECK(frame_open(&n->keys, frame, plain) == STATUS_OK); }
 
-void net_seal(struct net *n, struct bytes plain, struct buf *frame) { frame_seal(&n->keys, &n->sealer, seal_version(FORMAT_LEVEL), plain, frame); }
+void net_seal(struct net *n, struct bytes plain, struct buf *frame) { frame_seal(&n->keys, &n->sealer, SEAL_VERSION, plain, frame); }
 
 static void put_be(struct buf *out, uint64_t value, unsigned len) {
     while (len--) buf_put_byte(out, (uint8_t)(value >> (8 * len)));

@@ -167,7 +167,7 @@ static void read_object(struct bytes bytes, const struct keyring *keys) {
         CHECK(status == STATUS_OK);
         CHECK(whole.plain_bytes == plain.len);
         CHECK(bytes_equal(head.head, whole.head));
-        object_write(whole.level, whole.kind, whole.nonce, whole.head, buf_bytes(&plain), keys, &text);
+        object_write(whole.kind, whole.nonce, whole.head, buf_bytes(&plain), keys, &text);
         CHECK(object_read(buf_bytes(&text), keys, &again, &plain_again) == STATUS_OK);
         CHECK(again.kind == whole.kind);
         CHECK(bytes_equal(again.head, whole.head));
@@ -421,7 +421,7 @@ static void bend_inside(struct world *w, struct bucket_object *object, struct in
         if (how & 2) part->len = place;
         else if (part->len) part->data[place] = value;
         if (how & 4) buf_put_bytes(part, input_bytes(in, value));
-        object_write(LEVEL_FIRST, how & 8 ? (enum object_kind)(1 + how / 16 % (OBJECT_KIND_COUNT - 1)) : o.kind, o.nonce, buf_bytes(&head), buf_bytes(&plain), &w->keys, &bytes);
+        object_write(how & 8 ? (enum object_kind)(1 + how / 16 % (OBJECT_KIND_COUNT - 1)) : o.kind, o.nonce, buf_bytes(&head), buf_bytes(&plain), &w->keys, &bytes);
         put(w, buf_bytes(&object->key), &bytes);
     }
     buf_fini(&plain);
@@ -467,7 +467,7 @@ static void forge(struct world *w, uint8_t argument, struct input *in) {
     struct bytes key = some_key(w, in, out), head = input_bytes(in, input_byte(in)), text = input_bytes(in, input_byte(in));
     if (argument & 1) object_record_write(&body, argument & 2 ? OBJECT_IMAGE : OBJECT_DELTAS, text);
     else buf_put_bytes(&body, text);
-    object_write(LEVEL_FIRST, (enum object_kind)(1 + argument / 4 % (OBJECT_KIND_COUNT - 1)), NONCE, head, buf_bytes(&body), &w->keys, &bytes);
+    object_write((enum object_kind)(1 + argument / 4 % (OBJECT_KIND_COUNT - 1)), NONCE, head, buf_bytes(&body), &w->keys, &bytes);
     if (store_key_valid(key)) put(w, key, &bytes);
     buf_fini(&bytes);
     buf_fini(&body);
@@ -499,7 +499,7 @@ static void forge_manifest(struct world *w, uint8_t argument, struct input *in) 
     }
     manifest_write(&m, replicas, &text);
     layout_manifest_key(key, argument & 64 ? m.number / 2 : m.number); /* the name may differ from the number in the manifest */
-    object_write(LEVEL_FIRST, OBJECT_MANIFEST, NONCE, (struct bytes){0}, buf_bytes(&text), &w->keys, &bytes);
+    object_write(OBJECT_MANIFEST, NONCE, (struct bytes){0}, buf_bytes(&text), &w->keys, &bytes);
     put(w, bytes_str(key), &bytes);
     for (uint32_t i = 0; i < m.part_count; i++) {
         vclock_fini(&parts[i].applied[0]);
@@ -539,7 +539,7 @@ static void forge_segment(struct world *w, uint8_t argument, struct input *in) {
     object_record_write(&body, argument & 4 ? OBJECT_IMAGE : OBJECT_DELTAS, buf_bytes(&message));
     segment_head_write(&head, replicas, &text);
     layout_segment_key(key, n->id, number);
-    object_write(LEVEL_FIRST, OBJECT_SEGMENT, NONCE, buf_bytes(&text), buf_bytes(&body), &w->keys, &bytes);
+    object_write(OBJECT_SEGMENT, NONCE, buf_bytes(&text), buf_bytes(&body), &w->keys, &bytes);
     put(w, bytes_str(key), &bytes);
     vclock_fini(&image.applied);
     for (uint32_t i = 0; i < SHARDS; i++) shard_free(shards[i]);

@@ -38,6 +38,20 @@ static void put_vector(struct rumour *r) {
     while (count--) wire_dot(&r->w, dot_make(whom(r), number(r)));
 }
 
+static void put_store_hash(struct rumour *r) { wire_bytes(&r->w, bytes_str("store-hash")), wire_bytes(&r->w, bytes_str("")), put(r, 0); }
+
+/* Writes the shortest end of a table of members that a node takes: no clocks, and a sender info. */
+static void put_plain_sections(struct rumour *r) {
+    put(r, 0);
+    put(r, SECTION_SENDER);
+    for (int i = 0; i < 4; i++) put(r, 0); /* age, home, flags, rival */
+    put(r, NET_SHARDS);
+    wire_bytes(&r->w, bytes_str("fuzz"));
+    put(r, 1);
+    put_store_hash(r);
+    put(r, NOTICE_NONE);
+}
+
 /* Writes the end of a table of members: no clocks, a sender info (gossip/members/sender_info.c), and places (places.c). */
 static void put_sections(struct rumour *r) {
     put(r, 0);
@@ -45,7 +59,8 @@ static void put_sections(struct rumour *r) {
     for (int i = 0; i < 5; i++) put_number(r);
     wire_bytes(&r->w, bytes_of("name\n", some(r)));
     unsigned count = some(r);
-    put(r, count);
+    put(r, count + 1);
+    put_store_hash(r);
     while (count--) wire_bytes(&r->w, bytes_str("databases")), wire_bytes(&r->w, bytes_str("16")), put_number(r);
     put(r, count = input_below(r->in, 3));
     if (count) put(r, replicas_id(r->numbers, whom(r)).incarnation), put_number(r), wire_bytes(&r->w, bytes_str("n1:1"));
@@ -70,7 +85,9 @@ static void put_members(struct rumour *r) {
         put_number(r); /* heartbeat */
         put(r, input_below(r->in, 16));
     }
-    if (some(r) == 1) put_sections(r);
+    unsigned end = some(r);
+    if (end == 1) put_sections(r);
+    else if (end != MANY - 1) put_plain_sections(r); /* otherwise as from a release before 0.5.0 */
 }
 
 /* Mostly a dot of a past (lattice/values/past.h). */
@@ -146,7 +163,10 @@ static void put_digest(struct rumour *r) {
     }
     put_number(r); /* the sender's wall clock */
     put_number(r); /* broadcast frames taken */
-    if (!some(r)) return;
+    if (!some(r)) {
+        wire_bytes(&r->w, bytes_str("")), put(r, 0), put(r, 1); /* it reaches all regions, has no point, and has joined */
+        return;
+    }
     wire_bytes(&r->w, bytes_of("eu\0us\0", input_below(r->in, 7))); /* regions that it cannot reach */
     put_number(r); /* point */
     put(r, some(r) > 0); /* it has joined */
@@ -203,7 +223,7 @@ static void put_ask(struct rumour *r) {
         put_number(r);
     }
     put(r, 0);
-    if (some(r)) put_number(r); /* the limit */
+    put(r, some(r) ? number(r) : 0); /* the limit */
 }
 
 static void put_express(struct rumour *r) {
@@ -372,9 +392,7 @@ void rumour_make(struct net *n, struct input *in, struct buf *out) {
     case MESSAGE_BUNDLE: put_bundle(&r); break;
     case MESSAGE_AWAITED: put_awaited(&r); break;
     case MESSAGE_POSTS: put_posts(&r); break;
-    case MESSAGE_FETCH: put_fetch(&r, false); break;
-    case MESSAGE_FETCHED: put_fetch(&r, true); break;
-    case MESSAGE_MAXMEMORY: put_number(&r), put_number(&r); break;
+    case MESSAGE_MAXMEMORY: put_number(&r), put_number(&r), put(&r, 0), put(&r, 0); break;
     case MESSAGE_ASK: put_ask(&r); break;
     case MESSAGE_NAME:
     case MESSAGE_NAMED:
