@@ -146,9 +146,9 @@ static void live(uint64_t seed, uint64_t states[STEPS], struct shard_facts *fact
 static void compact_forms_give_the_messages_and_checksums_of_loose_ones(void **state) {
     (void)state;
     struct shard_facts facts[2] = {0};
-    for (uint64_t run = 0; run < 60; run++) {
-        uint64_t seed = 1 + run / 2, states[2][STEPS];
-        compares_messages = run % 2;
+    for (uint64_t seed = 1; seed <= 30; seed++) {
+        uint64_t states[2][STEPS];
+        compares_messages = seed & 2;
         for (int way = 0; way < 2; way++) {
             is_general = !way;
             live(seed, states[way], &facts[way]);

@@ -230,6 +230,7 @@ TEST(each_kind_of_message_has_a_row_with_its_number) {
     *strstr(page, "\n## ") = 0;
     for (char *line = strtok(page, "\n"); line; line = strtok(NULL, "\n")) {
         if (sscanf(line, "| %*[0-9] | %31[A-Z] |", name) != 1) continue;
+        while (rows < MESSAGE_KINDS && !kind_names[rows]) rows++; /* reserved numbers */
         assert_int_equal(strtol(line + 1, NULL, 10), rows);
         assert_true(rows < MESSAGE_KINDS);
         assert_string_equal(name, kind_names[rows++]);
