@@ -11,7 +11,6 @@
 #include "core/config_posix.h"
 #include "core/cores_posix.h"
 #include "core/daemon_posix.h"
-#include "core/libraries_posix.h"
 #include "core/os_posix.h"
 #include "core/stack_posix.h"
 #include "core/version.h"
@@ -40,7 +39,6 @@
 #include "net/options/options.h"
 #include "net/routing/cross_group/redo.h"
 #include "net/peers/replicator_nng.h"
-#include "net/script/strings.h"
 #include "net/frontend/server/clients.h"
 #include "net/frontend/tls/tls.h"
 #include "net/groups/group.h"
@@ -324,9 +322,9 @@ static void log_tls_ports(const struct app *a) {
 
 static int serve(struct app *a, int signals) {
     char *pidfile = option_text(a, OPTION_PIDFILE);
-    log_line(LOG_NOTICE, "anneal %s: clients on port %u, node %s, gossip broadcasts on port %u, %u shards", ANNEAL_VERSION,
+    log_line(LOG_NOTICE, "anneal %s: clients on port %u, node %s, %u shards", ANNEAL_VERSION,
              clients_port(a->clients), gossip_node_name(gossip_self(a->node->gossip).node, a->address).text,
-             replicator_listens(a->replicator).broadcast, a->node->shard_count);
+             a->node->shard_count);
     log_tls_ports(a);
     if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "dashboard and /metrics on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     struct before_stop *before_stop = before_stop_new(a->node->gossip);
@@ -447,10 +445,7 @@ static int run_node(struct app *a) {
     if (!logfile_open(a->config, &a->error)) return complain(a);
     options_log_doubts(a->config, a->config_file);
     if (config_bool(a->config, OPTION_DISABLE_THP)) disable_huge_pages();
-    if (!strings_hash_all_bytes())
-        log_line(LOG_WARNING, "this build's Lua hashes only parts of strings, so scripts are slow on many similar ones. Build with the static Lua 5.1.5");
     if (tls_is_wanted(a->config)) tls_reuse_buffers();
-    libraries_release_pages();
     if (config_integer(a->config, OPTION_MAXMEMORY)) mem_share_arena();
     int signals = take_signals();
     if (signals < 0) return complain(a);

@@ -14,7 +14,7 @@ def test_only_the_page_on_upgrading_names_the_commit_of_the_last_release():
 
 
 def test_tests_build_the_last_release_from_the_commit_that_the_manual_names():
-    assert f"{LAST}) commit={COMMIT} " in (ROOT / "test/deps/release.sh").read_text()
+    assert re.search(r"^LAST_RELEASE := (\w+)", (ROOT / "test/tests.mk").read_text(), re.M)[1] == COMMIT
 
 
 def test_the_changelog_begins_with_this_version_and_the_last_release():
