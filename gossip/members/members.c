@@ -317,9 +317,6 @@ static void read_own(struct gossip *g, const struct record *r, struct replica_id
         else if (r->flags & FLAG_GONE) members_start_over(g, DECLARED_GONE);
         return;
     }
-    if (id_equal(r->id, sender) && g->stats.twins++ % 100 == 0)
-        gossip_note(g, "another process claims the node id %016llx, from %.*s: give one of them another node-id",
-                    (unsigned long long)r->id.node, (int)r->address.len, (const char *)r->address.data);
     if (is_later(r, g->own.epoch, g->config.self) && !g->duplicate.held) g->own.epoch = r->epoch + 1;
 }
 

@@ -131,7 +131,8 @@ static void on_turned_away(struct gossip *g, int link) {
     struct mismatch *f = &g->mismatch;
     if (is_time_to_note(g, &f->noted_link_us))
         gossip_note(g,
-                    "%s rejects the connections of this node: it has another cluster-key-file, or asks its clients to log in and has none",
+                    "%s rejects the connections of this node: it has another cluster-key-file, or asks its clients to log in and has none, "
+                    "or runs a release before 0.5.0",
                     g->links.member[link] ? g->links.member[link]->address : g->links.join[link]->address);
     if (f->accepted || has_other_options(g) || f->unfit == UNFIT_KEY) return;
     if (suspects_key(g) && since_ms(g, f->turned_away_us) >= DROPPED_MS_LEAST) {

@@ -146,9 +146,11 @@ static void a_far_voter_takes_5000_entries_a_second_and_stands_in_for_the_near_o
     }
 }
 
-/* The far voter misses 3 MB of entries. It then gets these or a snapshot as large, while new entries take 40 % of its link. */
+/* The far voter misses 3 MB of entries. It then gets these or a snapshot as large, while new entries take 40 % of its link.
+ * The snapshot is on its way for 7 to 9.5 s, and the leader keeps the entries of 9 s for it. So the leader compacts once in that time, at
+ * COMPACTS_MS, and again 6 s later. */
 static void a_far_voter_catches_up_with_short_queues_and_gets_nothing_twice(void **state) {
-    enum { MISSED = 3000000, CATCH_UP_MS = 17000, NEW_A_MS = 250 };
+    enum { MISSED = 3000000, COMPACTS_MS = 4500, CATCH_UP_MS = 17000, NEW_A_MS = 250 };
     for (int i = 0; i < 4; i++) {
         start_with_far_follower(i & 1);
         struct link *l = &links[leader][far];
@@ -159,9 +161,9 @@ static void a_far_voter_catches_up_with_short_queues_and_gets_nothing_twice(void
         submit_for(200, 10, 1, 8);
         homes[far].cut_off = false;
         l->bytes = 0;
-        submit_for(3000, 10, 1, 10 * (size_t)NEW_A_MS);
+        submit_for(COMPACTS_MS, 10, 1, 10 * (size_t)NEW_A_MS);
         voter_want_snapshot(voter(leader));
-        submit_for(CATCH_UP_MS - 3000, 10, 1, 10 * (size_t)NEW_A_MS);
+        submit_for(CATCH_UP_MS - COMPACTS_MS, 10, 1, 10 * (size_t)NEW_A_MS);
         assert_in_range(last_of(leader) - last_of(far), 0, TRIP_MS / 10);
         assert_in_range(l->bytes, MISSED, (MISSED + CATCH_UP_MS * NEW_A_MS) * 115 / 100);
         assert_in_range(l->longest_queue_us, 0, 300 * MS);
