@@ -2,15 +2,14 @@
 import collections
 import itertools
 import os
-import pathlib
 import random
-import re
 import sys
 
 BUILD, SAN = os.environ.get("BUILD", "build"), os.environ.get("SAN", "")
 PYTHON = f"{sys.executable} -B"
 IN_BUILD = f"BUILD={BUILD} SAN={SAN} " * (BUILD != "build")
 SERVER, SIM_CACHE_KEYS = f"{BUILD}/anneal-server", f"{BUILD}/test/unit/sim_cache_keys"
+LAST_RELEASE = "build/releases/b61b7eda/anneal-server"
 SEEDS_AT_ONCE, STRESS_S, FUZZ_S = 20, 20, 10
 DIFFERENTIALS = {"": 50000, "_evicted": 4000, "_ssd": 4000, "_decided": 20000, "_groups": 20000, "_leaf": 20000, "_users": 500}
 SHORT_SESSIONS = "--systems anneal --seconds 6 --sessions 6000 --may-skip"
@@ -34,12 +33,6 @@ def in_turn(choices):
     return itertools.cycle(random.sample(list(choices), len(choices)))
 
 
-def with_older_releases():
-    """The files with tests that the gate leaves out."""
-    paths = sorted(pathlib.Path("test/releases").glob("test_*.py"))
-    return [path for path in paths if re.search(r"mark\.older|each_release|with_release", path.read_text())]
-
-
 def all_kinds(fuzzers):
     sim = (Trial(f"{BUILD}/anneal-sim --seed {seed} --seeds {SEEDS_AT_ONCE} --ops 1000 --tally", SEEDS_AT_ONCE) for seed in new_seeds())
     fills = (Trial(f"FIRST={seed} SEEDS={SEEDS_AT_ONCE} CASES='no_fill*' {SIM_CACHE_KEYS}", SEEDS_AT_ONCE) for seed in new_seeds())
@@ -50,15 +43,13 @@ def all_kinds(fuzzers):
     differential = (Trial(f"{IN_BUILD}PYTHONHASHSEED=0 {PYTHON} test/integration/differential{name}.py {DIFFERENTIALS[name]} {seed}")
                     for seed, name in zip(new_seeds(), in_turn(DIFFERENTIALS)))
     races = itertools.repeat(Trial(f"{IN_BUILD}{PYTHON} -m pytest -q -p no:cacheprovider -m hunt test/integration"))
-    releases = (Trial(f"{IN_BUILD}{PYTHON} -m pytest -q -p no:cacheprovider -m older {path}") for path in in_turn(with_older_releases()))
     sessions = (Trial(f"{IN_BUILD}{PYTHON} test/bench/session_store.py {SHORT_SESSIONS} --libraries {libraries} --seed {seed}")
                 for seed, libraries in zip(new_seeds(), in_turn(SESSION_LIBRARIES)))
     caches = (Trial(f"{IN_BUILD}{PYTHON} test/bench/cache_store.py {SHORT_CACHES} --libraries {libraries} --seed {seed}")
               for seed, libraries in zip(new_seeds(), in_turn(CACHE_LIBRARIES)))
     return [
         Kind("sim", 24, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("lives", 30, [SERVER, "release-builds"], lives, has_tally=True),
-        Kind("releases", 4, ["programs", "release-builds"], releases),
+        Kind("lives", 34, [SERVER, LAST_RELEASE], lives, has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
         Kind("fuzz", 16, ["fuzz-deps", "fuzz-build"], fuzz, is_cpu_bound=True),
         Kind("differential", 4, [SERVER], differential),

@@ -69,9 +69,10 @@ def recorded(records):
 
 def test_each_failure_is_recorded_with_its_replay(records):
     report = hunted(records, sim="echo 'replay: sim --seed 7'; echo 'replay: sim --seed 9'; exit 1", fuzz="kill -9 $$", stress="true",
-                    lives="mkdir kept; echo why >kept/faults; echo '  history, logs and data: kept; again: make lives SEED=3'; exit 1")
+                    lives="mkdir kept; echo why >kept/faults; "
+                          "echo '  history, logs and data: kept; again: make test-scenarios SEED=3'; exit 1")
     assert sorted((failure["kind"], failure["replay"]) for failure in recorded(records)) == [
-        ("fuzz", "kill -9 $$"), ("lives", "make lives SEED=3"), ("sim", "sim --seed 7"), ("sim", "sim --seed 9")]
+        ("fuzz", "kill -9 $$"), ("lives", "make test-scenarios SEED=3"), ("sim", "sim --seed 7"), ("sim", "sim --seed 9")]
     assert all(failure["replay"] in pathlib.Path(failure["log"]).read_text() for failure in recorded(records))
     assert (records.folder / "kept/faults").read_text() == "why\n"
     assert report[-1] == "hunt: 6 passed, 4 failed"

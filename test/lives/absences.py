@@ -1,4 +1,4 @@
-"""A member with users is away for long, or the object store is. The promises need format level 3."""
+"""A member with users is away for long, or the object store is."""
 import contextlib
 import os
 import pathlib

@@ -83,10 +83,8 @@ class Backups:
             self.expect(node, [[]], 'LRANGE', key, 0, -1)
 
     def act(self) -> None:
-        """All nodes hear each other. Earlier releases have neither backups nor UNREVOKE."""
+        """All nodes hear each other."""
         life = self.life
-        if any(int(info(node).get('format_level', 1)) < 3 for node in life.nodes):
-            return
         node = life.plan.draw('backup through', *life.nodes)
         if life.plan.skips_backup(node.i):
             life.tally.count('no-backup-of-far-values')

@@ -4,7 +4,6 @@ import functools
 import math
 import os
 import random
-import subprocess
 import threading
 import time
 from collections.abc import Iterator
@@ -20,11 +19,6 @@ from uplinks import Uplink
 USER = ('edge', 'on', '>secret', '+@all', 'allkeys', '&probe')
 MAXMEMORY = ('32mb', '1mb')
 PAGES, PAGE_BYTES, PAGES_DATABASE = 20, 10_000, 9  # PAGE_BYTES: after compression
-
-
-@functools.cache
-def bounds_wait(program: str) -> bool:
-    return b'leaf-missing-writes-ms' in subprocess.run([program, '--help'], capture_output=True, check=False).stdout
 
 
 class Leaf:
@@ -87,8 +81,7 @@ class Leaf:
 
     def waits_since(self) -> float:
         """When its wait for missing writes has begun. math.inf: that wait may have no end."""
-        is_bounded = not self.life.plan.leaves_wait and all(bounds_wait(node.program) for node in self.life.nodes)
-        return self.uplink.dials[-1].began if is_bounded else math.inf
+        return math.inf if self.life.plan.leaves_wait else self.uplink.dials[-1].began
 
     def await_upstream(self) -> None:
         until(2 * self.life.patience_s, lambda: self.ask('PUBLISH', 'probe', '') == 0,
@@ -176,8 +169,6 @@ def pages_outlast_a_cut(life: Any, leaf: Leaf) -> None:
 
 
 class Edge(threading.Thread):
-    """The leaves start with the members, which refuse them while they run a release before 0.3.0."""
-
     def __init__(self, life: Any) -> None:
         super().__init__(daemon=True)
         self.life, self.stopping, self.failure = life, threading.Event(), ''

@@ -27,7 +27,6 @@ def draw(rng, with_upgrade):
 
 
 def draw_for_members(rng, has_diskless):
-    """These come after an upgrade, since release b70f733 lacks their promises."""
     replaced = [node_without_disk_replaced] * (has_diskless and rng.random() < 0.5)
     return [stop_while_peers_stall, *replaced, rng.choice((copy_starts, misfit_knocks))]
 
@@ -229,37 +228,17 @@ def users_on_both_sides(life, rng):
     life.cut_off(minority(life, rng), rng.uniform(2.5, TTL_S + 2))
 
 
-def replace_program(life, nodes, program, for_good=False):
+def replace_program(life, nodes, program):
     for node in nodes:
         life.note(f'{node.name} gets {program}')
         node.stop()
-        node.program, node.may_have_ssd = program, for_good or not life.plan.begins_at_level_1
+        node.program = program
         node.start()
         life.sync()
 
 
 def upgrade(life, rng):
-    replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program, for_good=True)
-    life.expect_level(str(life.plan.first_level))
-    if life.plan.rises_to_level_3:
-        raise_level(life, rng)
-
-
-def raise_level(life, rng):
-    node = rng.choice(life.nodes)
-    life.repeat(lambda: node.ask('ANNEAL', 'UPGRADE') == 'OK', lambda: f'ANNEAL UPGRADE: {node.ask("ANNEAL", "UPGRADE")}')
-    life.expect_level(info(node)['format_level_highest'])
-    life.newest_since = time.monotonic()
-    life.share_users()
-    if life.plan.begins_at_level_1:
-        life.expiry_since = time.monotonic()
-        life.set_limits()
-        life.use_level_2()
-    life.use_level_3()
-    if life.edge:
-        life.edge.begin_faults()
-    life.go_on(2)  # so the next event meets keys that have the new promises
-    life.await_full()
+    replace_program(life, rng.sample(life.nodes, len(life.nodes)), life.program)
 
 
 def upgrade_after_going_back(life, rng):

@@ -8,12 +8,11 @@ NAMES = (
     'evicted-without-large-node', 'lost-with-large-node', 'evicted-while-stranded', 'evicted-before-replicated', 'evicted-everywhere',
     'lost-with-forgotten-node',
     'hot-key-evicted-in-burst', 'hot-key-evicted-in-partition', 'hot-key-evicted-at-random',
-    'expiry-before-upgrade',
     # Requests, and what operators meet.
     'clusterdown',
     'tryagain-while-moving', 'forwarded-request-unanswered', 'rename-misses-key',
     'command-repeated', 'below-least-maxmemory',
     # Lives that skip a check, or get a gentler load.
     'gentler-with-groups', 'no-backup-of-far-values',
-    'features-after-upgrade', 'rss-under-sanitizer', 'no-network-faults', 'link-not-overloaded',
+    'rss-under-sanitizer', 'no-network-faults', 'link-not-overloaded',
 )

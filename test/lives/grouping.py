@@ -99,7 +99,7 @@ def send_plan(life: Any, rng: random.Random, at_once: bool) -> bool:
     rows = overview(node, timeout_s=1)
     if not (at_once or rests(rows) or rng.random() < 0.1):
         return False
-    cancels = life.plan.has_level_3 and life.newest_since < math.inf and not rests(rows) and rng.random() < 0.5
+    cancels = not rests(rows) and rng.random() < 0.5
     limit = f'{max(200, life.plan.ordinary_bytes * life.plan.has_small_nodes // 10 >> 10)}kb'  # a tenth of a full node each second
     words = (CANCEL if cancels else next_plan(rows, rng)) + ['LIMIT', limit] * (rng.random() < 0.3)
     return ask_for(life, node, words, timeout_s=1) is not None

@@ -1,10 +1,8 @@
 """Judges the health conditions both ways, by the log files: a fault that clients feel for 15 s shows, and each condition has a fault."""
 import collections
 import datetime
-import functools
 import math
 import re
-import subprocess
 import time
 
 from shared import by
@@ -21,13 +19,8 @@ CAUSES = {'not_serving': 'start outage overload', 'refused_writes': 'errors disk
           'leaf_offline': 'uplink outage', 'leaf_blocked': 'uplink outage overload', 'failing_saves': 'disk',
           'failing_ssd': 'errors', 'failing_commands': 'errors start outage uplink', 'failing_join': 'outage', 'members_down': 'outage',
           'voters_down': 'outage overload lost_voter', 'region_behind': 'outage overload', 'store_behind': 'store disk outage stall',
-          'waiting_rule': 'start outage rule', 'low_format_level': 'old', 'dropped_fills': 'outage overload',
+          'waiting_rule': 'start outage rule', 'dropped_fills': 'outage overload',
           'differing_options': 'rule outage'}
-
-
-@functools.cache
-def is_in(program):
-    return b'health_critical' in subprocess.run([program, '--metrics'], capture_output=True).stdout
 
 
 def conditions_in(log, offset_s, ends=()):
@@ -65,8 +58,8 @@ def judge_node(name, shown, felt, faults, verdict):
 
 def judge(life, verdict):
     offset_s = time.time() - time.monotonic()
-    faults = [Span('old', -math.inf, life.newest_since), *life.troubles] + [Span('rule', *span) for span in life.rule_changes]
-    faults += [Span('outage', outage.began, outage.ended) for outage in life.early_outages + life.outages]
+    faults = life.troubles + [Span('rule', *span) for span in life.rule_changes]
+    faults += [Span('outage', outage.began, outage.ended) for outage in life.outages]
     faults += [Span('stall', *span) for span in life.stalls] + [Span('overload', *span) for span in life.overloads]
     faults += [Span('start', start.began, min([sync.done for sync in life.syncs if sync.done > start.began] + [math.inf]))
                for start in life.cluster.starts()]
@@ -75,7 +68,7 @@ def judge(life, verdict):
     for node in life.nodes:
         starts = [start for start in life.cluster.starts() if start.node == node.name]
         felt = []
-        for start in filter(lambda start: start.has_health, starts):
+        for start in starts:
             felt += runs_of([op.done for op in errors.get(start, ())] + [sent for sent, _ in start.refusals])
             felt += [cut for cut in life.troubles if cut.name == 'partition' and start.began < cut.began and cut.ended < start.ended]
         felt = [span for span in felt if span.name != 'partition' or not overlap(forgotten, span.began, span.ended)]

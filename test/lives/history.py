@@ -80,13 +80,12 @@ class Op:
 
 
 class History:
-    """`expiry_since`: the promises of expiry hold for keys that were first asked for after this moment: the end of an upgrade.
-    `newest_since`: the same for the promises of the highest format level. `voters` has the names of the nodes that vote.
+    """`voters` has the names of the nodes that vote.
     `rule_changes` has (began, ended) for each time that merged keys went to the voters and back."""
 
-    def __init__(self, ops, syncs, expiry_since=-math.inf, limits=Limits(), voters=(), newest_since=-math.inf, rule_changes=()):
-        self.ops, self.syncs, self.expiry_since, self.limits = ops, syncs, expiry_since, limits
-        self.voters, self.newest_since, self.tally = set(voters), newest_since, Tally(excuses.NAMES)
+    def __init__(self, ops, syncs, limits=Limits(), voters=(), rule_changes=()):
+        self.ops, self.syncs, self.limits = ops, syncs, limits
+        self.voters, self.tally = set(voters), Tally(excuses.NAMES)
         self.syncs_sent, self.rule_changes = [sync.sent for sync in syncs], rule_changes
         decided = [op for op in ops if op.answered and op.key.startswith(('jobs:', 'lock:'))]
         self.decided_served = {start: sorted(op.sent for op in served) for start, served in by(lambda op: op.start, decided)}
@@ -209,7 +208,7 @@ class History:
     def keeps(self, read, writes):
         """Whether a key must have outlasted eviction until a read, however cold it is. `writes` are all that went to the key."""
         limits = self.limits
-        if not limits.hold_for(read) or (limits.is_volatile and not limits.large and read.key.startswith(WITHOUT_EXPIRY)):
+        if not limits or (limits.is_volatile and not limits.large and read.key.startswith(WITHOUT_EXPIRY)):
             return True
         outages = [outage for outage in limits.outages if outage.began <= read.done]
         dangers = (limits.danger(outage, op, self.safe_since(op, outage)) for outage in outages for op in writes if op.sent <= read.done)
@@ -217,11 +216,6 @@ class History:
         given_up = (limits.gives_up(op) for op in needing if op.sent <= read.done)
         excuse = next(filter(None, itertools.chain(dangers, given_up)), None) if limits.large else 'evicted-without-large-node'
         return not self.allows(excuse)
-
-    def keeps_whole(self, read, writes):
-        """Whether eviction must leave all of a key, if it leaves any."""
-        is_new = all(op.sent >= self.newest_since for op in writes)
-        return is_new or self.keeps(read, writes) or not self.allows('features-after-upgrade')
 
     def bulk_bytes(self, since, until):
         """How much ballast, uploads, editions and articles were sent to all nodes between two moments."""
@@ -234,10 +228,6 @@ class History:
     def has_many_counters(self, since, until):
         """Whether counters that soon expire may have taken the room of the other keys between two moments."""
         return any(op.sent <= until and since <= op.over + op.ttl_s for op in self.counter_loads)
-
-    def promises_expiry(self, ops):
-        """`ops` are all requests for one key."""
-        return min(op.sent for op in ops) >= self.expiry_since or not self.allows('expiry-before-upgrade')
 
 
 def lives_until(history, write, writes, sets=()):

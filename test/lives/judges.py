@@ -32,11 +32,8 @@ def is_due(history, op):
 
 
 def excuse_for(history, op):
-    if op.refused and 'OOM' in op.reply:
-        if history.limits.is_tiny:
-            return 'below-least-maxmemory'
-        if history.limits and op.sent < history.newest_since:
-            return 'features-after-upgrade'
+    if op.refused and 'OOM' in op.reply and history.limits.is_tiny:
+        return 'below-least-maxmemory'
     return APPLICATIONS[op.key.split(':')[0]].excuse_for(history, op)
 
 
@@ -81,10 +78,10 @@ def untried(history, verdict):
     """The promises that a life has not put to the test. It shows nothing about them, so it must not pass."""
     limits = history.limits
     prefixes = {op.key.split(':')[0] for op in history.ops}
-    later = apps.WITH_SSDS + apps.WITH_LEVEL_2 + apps.WITH_GROUPS + apps.WITH_SPLITS + (() if limits else apps.WITH_ROOMY_SSDS)
+    later = apps.WITH_SSDS + apps.WITH_GROUPS + apps.WITH_SPLITS + (() if limits else apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
     working = apps.ALWAYS + apps.WITH_LIMITS * bool(limits) + begun + apps.WITH_VOTERS * bool(history.voters)
-    working += apps.WITH_LRU * ('visitor' in prefixes) + apps.WITHOUT_UPGRADE * ('bucket' in prefixes)
+    working += apps.WITH_LRU * ('visitor' in prefixes)
     working += apps.WITH_LINKS * ('article' in prefixes) + apps.WITH_LEAVES * ('price' in prefixes)
     due = [promise for app in working for promise in app.promised(limits)]
     missing = [promise for promise in due if not verdict.tried[promise]]

@@ -17,12 +17,12 @@ import findings
 import grouping
 import health
 import judges
-from apps.ballast import DATABASES, TURNOVER_S, Ballast
+from apps.ballast import DATABASES, Ballast
 from apps.sessions import TTL_S
 from backups import Backups
 from banners import Banners
 from chat import Chat
-from edge import Edge, bounds_wait
+from edge import Edge
 from history import SLACK_S, History, Sync
 from limits import Limits, Outage
 from moving import FileMove, LiveMove
@@ -49,7 +49,6 @@ class Machine(Node):
         super().__init__(cluster, i, policy)
         self.program, self.options, self.outages, self.has_users = program, options, outages, True
         self.plan, self.group, self.lag_s = plan, plan.founders[i] if i < len(plan.founders) else None, 0
-        self.may_have_ssd = servers.knows_levels(program)  # else from the upgrade on, since such a node cannot go back
         self.config_file = None
         self.memcached_port = 11211 if cluster.network.apart else servers.free_port()
         self.http_port = 8080 if cluster.network.apart else servers.free_port()
@@ -60,17 +59,15 @@ class Machine(Node):
         for name in self.plan.left_at_default():
             del words[words.index(name):words.index(name) + 2]
         ports = ['--memcached-port', str(self.memcached_port), '--http-port', str(self.http_port)]
-        ssd = self.plan.ssd_options(self.i, self.cluster.dir, self.data) if self.may_have_ssd else []
+        ssd = self.plan.ssd_options(self.i, self.cluster.dir, self.data)
         words = [self.program, *filter(None, [self.config_file]), *words, *ports, *ssd, *self.options]
-        if not servers.knows_levels(self.program):
-            return words
         words += ['--gossip-replaced-ms', '1000'] * (not self.plan.has_defaults) + self.plan.voter_options(self.i)
         words += ['--acl-replicate', 'yes'] * self.plan.shares_users
         words += ['--group', self.group, '--groups', str(len(set(self.plan.founders)) or 1)] * bool(self.group)
         words += ['--retire-after-ms', str(self.plan.retire_after_ms)] * bool(self.plan.retire_after_ms)
         words += ['--save', self.plan.save] * self.saves
-        words += ['--split-transactions', 'yes'] * (self.plan.splits_transactions and not self.awaits_level_3)
-        words += ['--leaf-missing-writes-ms', '0'] * (self.plan.leaves_wait and bounds_wait(self.program))
+        words += ['--split-transactions', 'yes'] * self.plan.splits_transactions
+        words += ['--leaf-missing-writes-ms', '0'] * self.plan.leaves_wait
         if self.has_tls:
             words += ['--tls-port', str(self.tls_port), *self.cluster.authority.server_options()]
         if not self.joins_by_name:
@@ -79,41 +76,35 @@ class Machine(Node):
         return servers.with_hosts(self.cluster.dir) + words
 
     @property
-    def awaits_level_3(self):
-        """Whether it runs a release before 0.3.0, which the upgrade will replace."""
-        return self.plan.rises_to_level_3 and self.program != self.cluster.program
-
-    @property
     def joins_by_name(self):
         return self.plan.by_name and self.cluster.network.apart and servers.hosts_are_private()
 
     @property
     def saves(self):
-        return bool(self.plan.save) and not self.policy and servers.knows_levels(self.program)
+        return bool(self.plan.save) and not self.policy
 
     @property
     def has_tls(self):
-        return bool(self.tls_port) and not self.awaits_level_3
+        return bool(self.tls_port)
 
     @property
     def has_ssd(self):
-        return self.may_have_ssd and self.plan.ssds[self.i]
+        return self.plan.ssds[self.i]
 
     def new_start(self):
         start = super().new_start()
         start.is_grouped, start.looks = bool(self.group), []
         start.serves_since, start.refusals = math.inf, []
-        start.has_health = health.is_in(self.program)
         start.sources = [node.start_ for node in self.cluster.nodes if node.start_ and node.group == self.group]
         return start
 
     def note_peak(self):
-        """Call it before the process ends. Releases before 0.3.0 have no bound."""
+        """Call it before the process ends."""
         with open(f'/proc/{self.server.pid()}/status') as f:
             peak_bytes = int(re.search(r'VmHWM:\s*(\d+)', f.read())[1]) << 10
         words = self.command()
         limits = [int(value) for name, value in zip(words, words[1:]) if name == '--maxmemory']
-        if limits and not self.awaits_level_3:
+        if limits:
             self.start_.peak = peak_bytes // (10 if os.environ.get('SAN') else 1), limits[-1]
 
     def member_states(self):
@@ -140,10 +131,8 @@ class Machine(Node):
         start = self.start_
         self.note_outage('stop')
         self.note_peak()
-        writes_on = has_left and self.awaits_level_3  # releases before 0.3.0 take writes after ANNEAL LEAVE
-        super().stop(may_lose_writes=writes_on or (is_last and not (self.policy or self.saves or self.plan.store)))
-        hands_over = has_left or not self.policy  # a node with a log may keep its writes there
-        if servers.knows_levels(self.program) and hands_over and not writes_on:
+        super().stop(may_lose_writes=is_last and not (self.policy or self.saves or self.plan.store))
+        if has_left or not self.policy:  # a node with a log may keep its writes there
             start.handed_over_until = math.inf
 
     def kill(self):
@@ -166,16 +155,14 @@ class Life:
     def __init__(self, plan, directory, program, first_program, tally, loopback=False, counts_checks=False):
         """Nodes begin with `first_program`. An upgrade gives them `program`. `counts_checks`: `tally` gets the judges' excuses too."""
         self.plan, self.program, self.tally, self.counts_checks = plan, program, tally, counts_checks
-        if plan.has_ordinary_nodes and plan.has_links and plan.rises_to_level_3:  # lower levels do not compress a first copy
-            self.quiet_patience_s += int(3 * plan.ordinary_bytes / plan.link_bytes_per_s)
         for name, applies in plan.excuses().items():
             tally.count(name, applies)
         tally.count('rss-under-sanitizer', bool(os.environ.get('SAN')))
         machines = plan.nodes + grouping.ADDED * plan.has_groups
         network = Loopback(machines, plan.seed) if loopback else make_network(machines, plan.seed)[0]
         self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions, tally)
-        self.cluster.program, self.stalls, self.overloads = program, [], []
-        self.nodes, self.outages, self.limits_since = self.cluster.nodes, [], math.inf
+        self.stalls, self.overloads = [], []
+        self.nodes, self.outages = self.cluster.nodes, []
         self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages, plan)
                        for i, log in enumerate(plan.logs)]
         os.makedirs(os.path.join(directory, 'store'))
@@ -186,12 +173,10 @@ class Life:
         self.applications, self.seats, self.decided_schedule = {}, None, Schedule()
         self.banners, self.moves, self.forced_moves, self.rule_changes = Banners(self), [], [], []
         self.operator, self.move, self.chat = None, None, Chat(self)
-        self.troubles, self.early_outages = [], []
+        self.troubles = []
         self.cluster.authority = Authority(directory) if plan.leaves_use_tls else None
         self.edge = Edge(self) if plan.has_leaves else None
         self.ops, self.syncs, self.notes, self.empty_bytes = [], [], [], 0
-        self.expiry_since = math.inf if plan.begins_at_level_1 else -math.inf
-        self.newest_since = math.inf if plan.rises_to_level_3 else -math.inf
 
     # ------------------------------------------------------- for events
 
@@ -253,7 +238,7 @@ class Life:
         self.repeat(lambda: node.ask('ANNEAL', 'FORGET', node_id, *how) == 'OK', lambda: f'{node.name} does not forget {node_id}')
 
     def share_users(self):
-        if self.plan.shares_users and not self.operator:
+        if self.plan.shares_users:
             self.operator = Operator(self)
             self.operator.make_users()
 
@@ -289,10 +274,6 @@ class Life:
         """Gives the nodes their memory limits, if the plan has any, and puts the jobs that fill the cache on the schedule."""
         if not any(self.plan.limits):
             return
-        self.note('memory limits')
-        self.limits_since = time.monotonic()
-        self.early_outages += self.outages
-        self.outages.clear()  # no value was evicted during them
         for node in self.nodes:
             self.set_limit(node)
         self.begin_applications(apps.WITH_LIMITS + apps.WITH_LRU * self.plan.has_visitors)
@@ -300,31 +281,22 @@ class Life:
     def set_limit(self, node):
         for name, value in self.plan.limit_options(node.i).items():
             node.options += [f'--{name}', str(value)]
-            if node.start_:
-                self.order(node, 'CONFIG', 'SET', name, value)
 
-    def use_level_2(self):
-        """Begins the applications that need it, unless the nodes run a release without their commands."""
-        if self.nodes[0].ask('COMMAND', 'INFO', 'HSETEX')[0]:
-            self.begin_applications(apps.WITH_LEVEL_2)
-            self.begin_applications(apps.WITH_SSDS * any(self.plan.ssds) + apps.WITH_ROOMY_SSDS * self.plan.ssds_have_room)
-            if self.plan.ssds_have_room and self.plan.has_ordinary_nodes:
-                self.begin_applications([Ballast])
-            if self.plan.voters:
-                self.use_voters()
+    def use_features(self):
+        """Begins the applications that only some lives have."""
+        plan = self.plan
+        self.begin_applications(apps.WITH_SSDS * any(plan.ssds) + apps.WITH_ROOMY_SSDS * plan.ssds_have_room)
+        if plan.ssds_have_room and plan.has_ordinary_nodes:
+            self.begin_applications([Ballast])
+        if plan.voters:
+            self.use_voters()
+        if plan.has_groups:
+            self.begin_applications(apps.WITH_GROUPS + apps.WITH_SPLITS * plan.splits_transactions)
 
     def await_full(self):
         """Nodes of ordinary size are filled before the next event."""
         if ballast := self.applications.get('ballast'):
             until(3 * self.patience_s, lambda: self.check() or not ballast.is_filling, lambda: 'the ballast is not taken')
-
-    def use_level_3(self):
-        if ballast := self.applications.get('ballast'):
-            ballast.turnover_s = TURNOVER_S
-        if self.plan.has_level_3 and not self.plan.upgrade:
-            self.begin_applications(apps.WITHOUT_UPGRADE)
-        if self.plan.has_groups and self.plan.has_level_3:
-            self.begin_applications(apps.WITH_GROUPS + apps.WITH_SPLITS * self.plan.splits_transactions)
 
     def use_voters(self):
         self.seats = Seats(self)
@@ -360,13 +332,6 @@ class Life:
             if self.seats:
                 self.workers += [Worker(node, self.decided_schedule, self.ops, f'{self.plan.seed} decided')]
         self.sync()
-
-    def expect_level(self, level):
-        """None: the program has no format levels."""
-        def levels():
-            return {node.name: info(node).get('format_level') for node in self.nodes}
-
-        until(self.patience_s, lambda: set(levels().values()) == {level}, lambda: f'the format level should be {level}: {levels()}')
 
     def await_values(self):
         """Between regions, large values follow their writes. Those that are missing now must come, while users write new ones."""
@@ -423,11 +388,11 @@ class Life:
 
     def history(self):
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
-        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.limits_since, self.outages, self.stalls,
+        limits = Limits(maxmemory, self.plan.maxmemory_policy, self.outages, self.stalls,
                         self.members().values(), self.plan.reads_wait_s, self.overloads,
                         self.plan.bytes_before_ssd * self.plan.ssds_have_room)
         voters = [node.name for node in self.nodes[:self.plan.voters]]
-        history = History(list(self.ops), self.syncs, self.expiry_since, limits, voters, self.newest_since, self.rule_changes)
+        history = History(list(self.ops), self.syncs, limits, voters, self.rule_changes)
         return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves, self.forced_moves) if self.members() else history
 
     def begin_applications(self, kinds, schedule=None):
@@ -468,7 +433,6 @@ class Life:
         if self.seats:
             self.seats.fill()
         self.banners.judge()
-        self.chat.begin()
         self.send_users_to(self.nodes)
         self.read_everywhere([key for app in self.applications.values() for key in app.watched()])
 
@@ -477,14 +441,14 @@ class Life:
             self.set_links()
         if self.cluster.network.apart:
             self.cluster.set_rules({})
-        if not self.plan.begins_at_level_1:
-            self.set_limits()
+        self.set_limits()
         if self.plan.from_redis:
             self.move = (LiveMove if self.plan.imports else FileMove)(self)
         for node in self.nodes:
             node.start()
         self.sync()
-        self.expect_level(info(self.nodes[0]).get('format_level_highest'))
+        # The promises need format level 3, and a new cluster of 0.5.0 begins at level 1.
+        until(self.patience_s, lambda: all(info(node)['format_level'] == '3' for node in self.nodes), lambda: 'the format level stays low')
         if self.move:
             self.move.judge_load()
             if self.members() and not self.plan.imports:  # the group with the keys has got all slots
@@ -492,18 +456,14 @@ class Life:
         self.empty_bytes = max(int(info(node)['used_memory_dataset']) for node in self.nodes)
         self.begin_applications(apps.ALWAYS)
         self.chat.begin()
-        self.use_level_2()
-        if not self.plan.rises_to_level_3:
-            self.use_level_3()
+        self.use_features()
         self.workers += [Worker(node, self.schedule, self.ops, self.plan.seed) for node in self.nodes]
         if self.plan.has_links:
             self.use_links()
-        if not self.plan.begins_at_level_1:
-            self.share_users()
+        self.share_users()
         if self.edge:
             self.edge.begin()
-            if not self.plan.rises_to_level_3:
-                self.edge.begin_faults()
+            self.edge.begin_faults()
         self.go_on(2)
         self.await_full()
         self.sync()
@@ -557,7 +517,6 @@ class Life:
                 for node, of in said.items()]
 
     def delete_ballast(self):
-        """Below format level 3, a node lists only the keys that it holds."""
         for node, db, pattern in itertools.product(self.nodes, DATABASES, BALLAST):
             keys = node.ask_all([['SELECT', db], ['KEYS', pattern]])[1]
             if isinstance(keys, list):

@@ -28,14 +28,13 @@ class Outage:
 
 
 class Limits:
-    """`maxmemory` has the bytes of each node by its name, 0 for a large one. The limits hold from the moment `since`.
+    """`maxmemory` has the bytes of each node by its name, 0 for a large one.
 
     `delays` has (began, ended) for each stall of the machine, and `overloads` for each overload of a link. `groups` has sets of names.
     `before_ssd` is the maxmemory of nodes whose SSD has room for all, which count as large."""
 
-    def __init__(self, maxmemory=(), policy=None, since=-math.inf, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S,
-                 overloads=(), before_ssd=0):
-        self.maxmemory, self.policy, self.since, self.outages = dict(maxmemory), policy, since, list(outages)
+    def __init__(self, maxmemory=(), policy=None, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S, overloads=(), before_ssd=0):
+        self.maxmemory, self.policy, self.outages = dict(maxmemory), policy, list(outages)
         self.small = {name for name, limit in self.maxmemory.items() if limit}
         self.large = set(self.maxmemory) - self.small
         self.delays, self.groups, self.reads_wait_s = [*delays, *overloads], list(groups) or [set(self.maxmemory)], reads_wait_s
@@ -45,9 +44,6 @@ class Limits:
 
     def __bool__(self):
         return bool(self.small)
-
-    def hold_for(self, op):
-        return bool(self) and op.ran_by >= self.since
 
     def was_delayed(self, since, until):
         return any(began <= until and since <= ended + RECOVERY_S for began, ended in self.delays)
@@ -59,13 +55,13 @@ class Limits:
         """Whether TRYAGAIN is the due answer: a node that may have the value was away, or was held up."""
         if not op.refused or not re.search('TRYAGAIN (the (old )?value|this node has no room)', op.reply):
             return False
-        has_waited = op.done - op.sent >= WRITES_WAIT_S or self.hold_for(op)  # a node that evicts remembers a vain request
+        has_waited = op.done - op.sent >= WRITES_WAIT_S or bool(self)  # a node that evicts remembers a vain request
         is_down = any(o.how == 'kill' and o.overlaps(op.sent, op.done) for o in self.outages)  # no node waits for one that is down
         return (has_waited or (is_down and self.was_delayed(op.sent, op.done))) and self.is_disturbed(op)
 
     def miss_excuse(self, read):
         """Why a plain read may find nothing although a large node has the value: that node was away, or too slow. Else None."""
-        if not self.hold_for(read):
+        if not self:
             return None
         hiding = [outage for outage in self.outages if outage.how in ('cut', 'freeze') or outage.away & self.large]
         if any(outage.overlaps(read.sent, read.done) for outage in hiding):

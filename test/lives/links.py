@@ -66,8 +66,8 @@ def expect_within(life: Any, link_bytes: float, what: str, behind: Callable[[], 
 def without_false_alarms(life: Any) -> Iterator[None]:
     """All nodes run, reach each other, and have one clock."""
     def alarms(node: Any) -> dict[str, int]:
-        said = info(node)  # releases up to 0.3.0 log the group before the address
-        down = re.findall(r'member \w+ at \S+ (?:of group \w+ )?is down|of group \w+ at \S+ is down', node.server.output())
+        said = info(node)
+        down = re.findall(r'member \w+ at \S+ (?:of group \w+ )?is down', node.server.output())
         return {'members down': len(down), **{name: int(said[name]) for name in ('gossip_time_steps', 'gossip_resets')}}
 
     before = {node: alarms(node) for node in life.nodes}

@@ -15,11 +15,7 @@ from apps import WITH_VOTERS
 from apps.sessions import REVOKED_S
 from limits import DEFAULT_READS_WAIT_S, READS_WAIT_S
 
-OLD_RELEASE = 'b70f733'  # lives with an upgrade begin with it
-LEVEL_2_RELEASE = 'f74675ce'  # or with this one, if they begin with groups, and some with regions
-LEVEL_3_RELEASE = '64a174d5'  # takes the place of either in half of the lives
-LATER_RELEASES = 'ce438d6e', 'b61b7eda'  # take the place of that one in half of its lives
-LEVELS = {OLD_RELEASE: 1, LEVEL_2_RELEASE: 2, LEVEL_3_RELEASE: 3, **dict.fromkeys(LATER_RELEASES, 3)}
+LAST_RELEASE = 'b61b7eda'  # lives with an upgrade begin with it
 MEMORIES = {'tiny': 0, '32': 32 << 20, '64': 64 << 20}
 TINY_SSD_BYTES = 4 << 20
 AMPLE_BYTES = 512 << 20
@@ -28,13 +24,12 @@ AMPLE_BYTES = 512 << 20
 class Plan:
     decided_keys = ' '.join(app.prefix + ':' for app in WITH_VOTERS)
 
-    def __init__(self, seed, may_upgrade=True, may_limit=True, is_old=False, may_decide=True, groups=None, ssd=None, has_network=True,
-                 has_level_3=True, leaves=None, memory=None, always_backs_up=False):
-        """`is_old`: all nodes run OLD_RELEASE. `groups`, `ssd`, `leaves`: whether the life has some; None draws it.
-        `has_network`: nodes have networks of their own, and are not on loopback. `has_level_3`: the program knows that format level.
+    def __init__(self, seed, may_upgrade=True, may_limit=True, groups=None, ssd=None, has_network=True, leaves=None, memory=None,
+                 always_backs_up=False):
+        """`groups`, `ssd`, `leaves`: whether the life has some; None draws it.
+        `has_network`: nodes have networks of their own, and are not on loopback.
         `memory`: one of MEMORIES, the size of full nodes; None draws it."""
-        self.seed, self.has_level_3, self.always_backs_up = seed, has_level_3, always_backs_up
-        self.runs_this_build = may_upgrade  # after its upgrade, if it has one
+        self.seed, self.always_backs_up = seed, always_backs_up
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
         may_found = self.has_groups and (not self.upgrade or self.draw('upgrade of groups', False, True, True))
@@ -47,24 +42,21 @@ class Plan:
         self.keeps_history = self.store and self.draw('history', False, True)
         self.final_deletes = self.draw('final deletes', False, True)
         self.maxmemory_policy = self.draw('maxmemory', None, 'noeviction', 'allkeys-lru', 'volatile-ttl')
-        if self.upgrade and self.store and self.maxmemory_policy:  # OLD_RELEASE starts with no other policy beside a store
-            self.maxmemory_policy = 'noeviction'
         self.shards = self.draw('shards', 4, 32, 256)
         self.log_bytes = self.draw('log bytes', '1mb', '16mb')
         self.events = events.draw(random.Random(f'{seed} happenings'), self.upgrade)
-        self.shares_users = self.draw('users', False, True) and has_level_3
-        self.by_name = self.draw('join', False, True) and not is_old
+        self.shares_users = self.draw('users', False, True)
+        self.by_name = self.draw('join', False, True)
         self.has_defaults = self.draw('defaults', False, False, False, True)
-        self.retire_after_ms = None if is_old else self.draw('retire', None, None, 100, 1000)
-        if not is_old:
-            self.events += events.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
-            self.events += [events.cluster_key_changes] * self.draw('new key', 0, 0, 1)
-        self.voters = self.draw('voters', 0, 0, 3, 5 if self.nodes == 5 else 3) if may_decide and self.nodes > 2 else 0
+        self.retire_after_ms = self.draw('retire', None, None, 100, 1000)
+        self.events += events.draw_for_members(random.Random(f'{seed} members'), None in self.logs)
+        self.events += [events.cluster_key_changes] * self.draw('new key', 0, 0, 1)
+        self.voters = self.draw('voters', 0, 0, 3, 5 if self.nodes == 5 else 3) if self.nodes > 2 else 0
         has_ssds = self.draw('ssd', False, False, True) if ssd is None else ssd
         may_limit = may_limit and not (self.has_groups and self.draw('ample groups', False, True))
         may_limit = may_limit and not (has_ssds and self.draw('roomy', False, True))
         sizes = ('tiny',) if self.has_groups and self.regions else ('tiny', 'tiny', '32', '64')  # their migrations would take minutes
-        self.ordinary_bytes = MEMORIES[memory or self.draw('memory', *sizes)] * has_level_3
+        self.ordinary_bytes = MEMORIES[memory or self.draw('memory', *sizes)]
         self.limits = self.draw_limits() if may_limit else [0] * self.nodes
         self.is_volatile = any(self.limits) and self.draw('volatile', False, False, False, True)
         if any(self.limits):
@@ -85,30 +77,19 @@ class Plan:
         if self.store and self.has_ordinary_nodes:  # the memory bound needs shards that are small beside maxmemory
             has_large_tags = self.has_groups and is_outgrown
             self.shards = max(self.shards, 256 if any(self.ssds) or has_large_tags else 32)
-        if not is_old:
-            self.events += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
-        self.first_release = self.draw('release', OLD_RELEASE, LEVEL_2_RELEASE) if self.regions else OLD_RELEASE
-        if self.founders:
-            self.first_release = LEVEL_2_RELEASE
-        self.first_release = self.draw('starts at 0.3.0', self.first_release, LEVEL_3_RELEASE)
-        if self.first_release == LEVEL_3_RELEASE:
-            self.first_release = self.draw('starts at 0.4.0', LEVEL_3_RELEASE, LATER_RELEASES[0])
-        if self.first_release in LATER_RELEASES:
-            self.first_release = self.draw('starts at 0.5.0', *LATER_RELEASES, LATER_RELEASES[-1])
-        self.first_level = LEVELS[self.first_release]
-        self.has_links = bool(self.regions) and has_network and not is_old
+        self.events += absences.draw(random.Random(f'{seed} absences'), all(self.limits), self.store)
+        self.has_links = bool(self.regions) and has_network
         if self.has_links:
             self.draw_links()
         self.save, self.splits_transactions = None, False
-        self.from_redis = self.draw('from Redis', False, False, True) and has_level_3 and not self.rises_to_level_3
+        self.from_redis = self.draw('from Redis', False, False, True)
         self.imports = self.from_redis and self.draw('live import', False, True)
-        self.has_leaves = has_level_3 and (self.draw('leaves', False, False, True) if leaves is None else leaves)
+        self.has_leaves = self.draw('leaves', False, False, True) if leaves is None else leaves
         self.leaves_wait = self.has_leaves and self.draw('long wait of leaves', False, True)
         self.leaves_use_tls = self.has_leaves and self.draw('TLS of leaves', False, True)
-        if has_level_3:
-            self.draw_for_level_3()
+        self.draw_saves_and_last_events()
 
-    def draw_for_level_3(self):
+    def draw_saves_and_last_events(self):
         """Only nodes without a write-ahead log get `save`."""
         if self.has_groups:
             self.save = self.draw('save', None, '3600 1', '3600 1', '5 1') if None in self.logs else None
@@ -142,8 +123,6 @@ class Plan:
     def draw_groups(self):
         """Other events take the place of the first ones, so that the life is no longer."""
         rng = random.Random(f'{self.seed} moves')
-        if not self.has_level_3:  # each shard migrates alone, in some round trips
-            self.shards = 4
         pair = [min(filter(None, self.limits), default=0), min(self.limits) and max(self.limits)]  # each group has a large node, or none
         self.limits = (2 * pair if self.founders else self.limits) + pair
         growth, faults = grouping.draw(rng, bool(self.founders), all(self.logs))
@@ -170,18 +149,6 @@ class Plan:
         return random.Random(f'{self.seed} {name}').choice(choices)
 
     @property
-    def begins_at_level_1(self):
-        return self.upgrade and self.first_level == 1
-
-    @property
-    def rises_to_level_3(self):
-        return self.upgrade and self.first_level < 3
-
-    @property
-    def has_groups_at_level_2(self):
-        return not self.has_level_3 or (self.rises_to_level_3 and bool(self.founders))
-
-    @property
     def has_small_nodes(self):
         return any(self.limits) or any(self.ssds)
 
@@ -200,8 +167,7 @@ class Plan:
 
     @property
     def has_visitors(self):
-        """The -lru policies of earlier releases go by frequency."""
-        return any(self.limits) and self.has_ordinary_nodes and self.maxmemory_policy.endswith('-lru') and not self.upgrade
+        return any(self.limits) and self.has_ordinary_nodes and self.maxmemory_policy.endswith('-lru')
 
     @property
     def has_many_counters(self):
@@ -218,7 +184,7 @@ class Plan:
 
     def left_at_default(self):
         """Options that the nodes of test/stress set, and those of this life do not."""
-        names = ['--gossip-log-bytes', '--auto-aof-rewrite-min-size'] + ['--shards'] * (self.has_level_3 or not self.has_groups)
+        names = ['--gossip-log-bytes', '--auto-aof-rewrite-min-size', '--shards']
         return ['--join-patience-ms'] + (names + ['--threads'] * ('ANNEAL_THREADS' not in os.environ)) * self.has_defaults
 
     def features(self):
@@ -236,13 +202,11 @@ class Plan:
                 'member-forgotten': 'member_forgotten' in names, 'save': bool(self.save),
                 '256-shards': self.shards == 256 or '--shards' in self.left_at_default(), 'split-transactions': self.splits_transactions,
                 'plan-cancelled': 'plan_cancelled' in names, 'rule-change': 'rule_changes' in names,
-                'voters-restart': 'voters_restart_in_turn' in names, 'from-redis': self.from_redis, 'leaves': self.has_leaves,
-                'upgrade-from-level-2': self.upgrade and self.first_level == 2,
-                'upgrade-from-level-3': self.upgrade and self.first_level == 3}
+                'voters-restart': 'voters_restart_in_turn' in names, 'from-redis': self.from_redis, 'leaves': self.has_leaves}
 
     def excuses(self):
         """Whether the life has each of the excuses that skip a check, or make the load gentler."""
-        return {'gentler-with-groups': self.has_groups, 'features-after-upgrade': self.rises_to_level_3}
+        return {'gentler-with-groups': self.has_groups}
 
     def server_options(self, directory):
         """Beside those that every node of test/stress has."""
@@ -253,13 +217,13 @@ class Plan:
         return words + ['--maxmemory', str(AMPLE_BYTES), '--maxmemory-policy', self.maxmemory_policy] * with_room_to_spare
 
     def voter_options(self, i):
-        """For a program that knows them. The first nodes vote."""
+        """The first nodes vote."""
         words = ['--decided-keys', self.decided_keys, '--voters', str(self.voters)]
         words += ['--voter', 'yes'] * (i < self.voters)
         return words if self.voters else []
 
     def ssd_options(self, i, directory, data):
-        """For a program that knows them. Options that follow may lower maxmemory."""
+        """Options that follow may lower maxmemory."""
         memory = str(self.bytes_before_ssd if self.ssds_have_room else AMPLE_BYTES)
         words = ['--ssd-dir', os.path.join(data, ssds.FOLDER), '--maxmemory', memory]
         words += ['--ssd-max-size', str(self.ssd_bytes)]
@@ -267,14 +231,14 @@ class Plan:
         return words * self.ssds[i]
 
     def limit_options(self, i):
-        """The options that node i gets once the cluster has the highest format level, by their names."""
+        """The options of node i for its memory limit, by their names."""
         limit = {'maxmemory-policy': self.maxmemory_policy, 'maxmemory': self.limits[i]} if self.limits[i] else {}
         return limit if self.has_defaults or not any(self.limits) else {**limit, 'evicted-reads-ms': int(READS_WAIT_S * 1000)}
 
     def __str__(self):
         parts = [f'{self.nodes} nodes', self.founders and f'groups {self.founders}',
                  self.regions and f'{self.regions} regions', self.has_links and f'{self.link_mbit} Mbit/s into r{self.far_region}',
-                 self.upgrade and f'from {self.first_release}', any(self.logs) and 'logs', self.store and 'store',
+                 self.upgrade and f'from {LAST_RELEASE}', any(self.logs) and 'logs', self.store and 'store',
                  self.keeps_history and 'history',
                  self.final_deletes and 'final deletes', self.by_name and 'join by name', self.shares_users and 'users',
                  self.voters and f'{self.voters} voters', self.retire_after_ms and f'retire after {self.retire_after_ms} ms',

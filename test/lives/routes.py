@@ -17,7 +17,7 @@ class GroupedHistory(History):
     def __init__(self, base: History, starts: list[Any], members: dict[str, set[str]], moves: list[list[float]],
                  forced_moves: Sequence[list[float]] = ()) -> None:
         """`members` has the nodes of each group, `moves` when slots began and ceased to move, and `forced_moves` those with FORCE."""
-        super().__init__(base.ops, base.syncs, base.expiry_since, base.limits, base.voters, base.newest_since, base.rule_changes)
+        super().__init__(base.ops, base.syncs, base.limits, base.voters, base.rule_changes)
         self.starts, self.members, self.moves, self.forced_moves = starts, members, moves, forced_moves
         self.looks = {start: sorted(getattr(start, 'looks', ())) for start in starts}
         self.running: dict[Any, list[Any]] = {}
@@ -60,11 +60,8 @@ class GroupedHistory(History):
     def is_steady(self, first: Any, second: Any) -> bool:
         if first.start is not second.start or not is_grouped(first.start):
             return super().is_steady(first, second)
-        end, has_kept = second.done or FOR_EVER, self.keeps_routes(first, second)
-        if self.has_fault(first.sent, end):
-            is_promised = has_kept and not self.is_moving(first.sent, end)
-        else:
-            is_promised = has_kept or first.sent >= self.newest_since
+        end = second.done or FOR_EVER
+        is_promised = not self.has_fault(first.sent, end) or (self.keeps_routes(first, second) and not self.is_moving(first.sent, end))
         return is_promised or not self.allows('stale-read-after-fault')
 
     def has_reached(self, read: Any, sync: Any) -> bool:

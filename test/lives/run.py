@@ -17,7 +17,7 @@ from shared import ROOT, Tally, by
 from life import Life
 from network import make_network
 from nodes import servers
-from plan import MEMORIES, OLD_RELEASE, Plan
+from plan import LAST_RELEASE, MEMORIES, Plan
 
 CHOICES = {'yes': True, 'no': False}
 FAILURE_REPORTED = 3  # the exit code of a life that has printed its faults
@@ -29,7 +29,7 @@ def parse():
     p.add_argument('--first', type=int, default=random.SystemRandom().randrange(1 << 30), help='the first seed; a new one if not given')
     p.add_argument('--jobs', type=int, default=(3 * os.cpu_count() + 1) // 2, help='lives side by side (%(default)s)')
     other = p.add_mutually_exclusive_group()
-    other.add_argument('--release', help='build this version or commit, and run all nodes with it; no upgrades')
+    other.add_argument('--release', help='build 0.5.0 or a later commit, and run all nodes with it; no upgrades')
     other.add_argument('--binary', metavar='PATH', help='run all nodes with this program; no upgrades')
     p.add_argument('--groups', choices=('yes', 'no'), help='all lives have groups, or none; one in three if not given')
     p.add_argument('--ssd', choices=('yes', 'no'), help='all lives have nodes with an SSD, or none; one in three if not given')
@@ -78,7 +78,7 @@ def one_life(plan, args, program, old, slot):
     servers.PORTS = servers.PORTS[slot::args.jobs]
     directory, tally, features = tempfile.mkdtemp(prefix=f'anneal-life-{plan.seed}-'), Tally(excuses.NAMES), plan.features()
     try:
-        life = Life(plan, directory, program, old[plan.first_release] if plan.upgrade else program, tally, args.loopback, args.tally)
+        life = Life(plan, directory, program, old if plan.upgrade else program, tally, args.loopback, args.tally)
         features['join-by-name'] = life.nodes[0].joins_by_name
         has_failed, lines = run_and_report(life, directory, args)
     except SystemExit:  # by a signal
@@ -126,18 +126,12 @@ def main():
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, end_once)
     other = release(args.release) if args.release else args.binary and os.path.abspath(args.binary)
-    options = subprocess.run([other or servers.SERVER, '--help'], capture_output=True, timeout=60).stdout
-    groups = CHOICES.get(args.groups) if b'hot-copies-bytes' in options else False
-    ssd = CHOICES.get(args.ssd) if b'ssd-dir' in options else False
-    leaves = CHOICES.get(args.leaves) if b'leaf-stale-ms' in options else False
     network = make_network(1, 0)[0]
     network.close()
-    is_old = args.release in (OLD_RELEASE, '0.1.0')
-    plans = [Plan(seed, may_upgrade=not other, may_limit=not is_old, is_old=is_old, has_level_3=b'split-transactions' in options,
-                  may_decide=b'decided-keys' in options, groups=groups, ssd=ssd, has_network=network.apart and not args.loopback,
-                  leaves=leaves, memory=args.memory, always_backs_up=args.backup)
+    plans = [Plan(seed, may_upgrade=not other, groups=CHOICES.get(args.groups), ssd=CHOICES.get(args.ssd), leaves=CHOICES.get(args.leaves),
+                  has_network=network.apart and not args.loopback, memory=args.memory, always_backs_up=args.backup)
              for seed in range(args.first, args.first + args.seeds)]
-    old = {commit: release(commit) for commit in {plan.first_release for plan in plans if plan.upgrade}}
+    old = release(LAST_RELEASE) if any(plan.upgrade for plan in plans) else None
     print(f'lives of the seeds {args.first} to {plans[-1].seed}, {min(args.jobs, args.seeds)} at a time', flush=True)
     running, failed = {}, []
     try:

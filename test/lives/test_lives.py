@@ -40,7 +40,7 @@ class Tale:
     voters = ()
 
     def __init__(self):
-        self.ops, self.syncs, self.expiry_since, self.limits = [], [], -math.inf, Limits()
+        self.ops, self.syncs, self.limits = [], [], Limits()
         self.running = {name: Start(name, 0, name == 'a', 0) for name in 'ab'}
 
     def ask(self, at, node, kind, key, reply, value=None, ttl_s=None, last=False):
@@ -63,7 +63,7 @@ class Tale:
         self.limits = Limits(maxmemory, policy, outages=outages, **more)
 
     def history(self):
-        return History(self.ops, self.syncs, self.expiry_since, self.limits, self.voters)
+        return History(self.ops, self.syncs, self.limits, self.voters)
 
     def faults(self):
         return {kind for kind, _ in judges.judge_requests(self.history()).faults}
@@ -213,16 +213,6 @@ def test_a_logout_must_stay(tale, kind):
     assert tale.faults() == {'logout undone'}
 
 
-def test_a_session_from_before_the_upgrade_may_end_early_but_not_come_back(tale):
-    tale.expiry_since = 1
-    tale.login()
-    tale.ask(2, 'a', 'read', SESSION, None)
-    assert not tale.faults()
-    tale.ask(3, 'a', 'logout', SESSION, 0)
-    tale.ask(4, 'a', 'read', SESSION, WHOLE)
-    assert tale.faults() == {'logout undone'}
-
-
 # -------------------------------------------------------- other applications
 
 @pytest.mark.parametrize('reply, faults', [(None, set()), (Seen('1', FOR_EVER), {'limiter never ends'})])
@@ -282,8 +272,7 @@ def test_an_upload_must_end(tale):
 @pytest.mark.parametrize('count, orders, faults', [
     ('1', ['1'], set()), ('2', ['1', '2'], set()), ('0', ['1'], {'write lost'}), ('1', ['2'], {'write lost'}),
     ('3', ['1'], {'write invented'}), ('1', ['1', '3'], {'write invented'})])
-def test_no_write_that_survives_is_lost_at_any_level(tale, count, orders, faults):
-    tale.expiry_since = math.inf
+def test_no_write_that_survives_is_lost(tale, count, orders, faults):
     for n, node in ((1, 'a'), (2, 'b')):
         tale.ask(n, node, 'count', 'ledger:count:0', 1)
         tale.ask(n, node, 'list', 'ledger:orders:0', 1, str(n))
@@ -427,13 +416,6 @@ def test_only_a_tiny_node_with_an_ssd_may_answer_oom(tale, before_ssd, faults):
     tale.limit({'a': 0, 'b': 0}, before_ssd=before_ssd)
     tale.ask(9, 'a', 'script', RECORD, Error('OOM'), ())
     assert tale.faults() == faults
-
-
-@pytest.mark.parametrize('upgraded, passes', [(8, False), (10, True)])
-def test_a_full_node_may_answer_oom_until_the_upgrade_is_complete(tale, upgraded, passes):
-    tale.limit(ONE_LARGE)
-    tale.ask(9, 'b', 'script', RECORD, Error('OOM'), ())
-    assert passes != bool(judges.judge_requests(History(tale.ops, [], limits=tale.limits, newest_since=upgraded)).faults)
 
 
 @pytest.mark.parametrize('stalls, patience_s', [([], 60), ([(0, 30)], 60), ([(30, 50), (90, 95)], 90), ([(0, 100)], 180)])
@@ -613,7 +595,6 @@ def test_a_life_with_voters_must_try_the_queue_and_the_lock():
     assert {'no job is lost', 'a lock has one holder'} <= set(judges.untried(History([], [], voters='abc'), Verdict()))
     plans = [Plan(seed) for seed in range(100)]
     assert any(plan.voters and plan.upgrade for plan in plans) and any(plan.voters and any(plan.limits) for plan in plans)
-    assert not any(Plan(seed, may_decide=False).voters for seed in range(100))
 
 
 def test_a_seed_always_draws_the_same_life_and_another_program_gets_no_upgrade():
@@ -703,18 +684,16 @@ def test_each_life_with_groups_has_a_move_under_a_fault():
 
 @pytest.mark.parametrize('first, others', [
     ('groups', 'save 256-shards default-options eviction split-transactions plan-cancelled'),
-    ('voters', 'eviction ssd groups upgrade upgrade-from-level-2'), ('rule-change', 'eviction ssd groups upgrade save'),
-    ('voters-restart', 'eviction ssd groups upgrade'), ('upgrade-from-level-3', 'groups voters regions leaves')])
+    ('voters', 'eviction ssd groups upgrade'), ('rule-change', 'eviction ssd groups upgrade save'),
+    ('voters-restart', 'eviction ssd groups upgrade'), ('upgrade', 'groups voters regions leaves')])
 def test_groups_and_voters_are_drawn_beside_other_features(first, others):
     lives = [features for seed in range(300) if (features := Plan(seed).features())[first]]
     assert [name for name in others.split() if not any(features[name] for features in lives)] == []
 
 
-@pytest.mark.parametrize('level', [2, 3])
-def test_groups_with_voters_are_upgraded_while_slots_move(level):
+def test_groups_with_voters_are_upgraded_while_slots_move():
     plans = [plan for plan in map(Plan, range(1000)) if plan.upgrade and plan.founders]
-    assert not any(plan.begins_at_level_1 for plan in plans)
-    ways = {plan.events[0].__name__ for plan in plans if plan.voters and plan.first_level == level}
+    ways = {plan.events[0].__name__ for plan in plans if plan.voters}
     assert {'upgrade+moves', 'upgrade_after_going_back+moves'} <= ways
 
 
@@ -953,11 +932,6 @@ def test_each_feature_and_each_excuse_of_a_plan_is_in_some_lives_only():
     for flags in Plan.features, Plan.excuses:
         for name in flags(plans[0]):
             assert {flags(plan)[name] for plan in plans} == {False, True}, name
-
-
-def test_the_old_release_gets_no_policy_that_it_refuses_beside_a_store():
-    options = [plan.server_options('dir') for plan in map(Plan, range(500)) if plan.upgrade and plan.store]
-    assert {words[words.index('--maxmemory-policy') + 1] for words in options if '--maxmemory-policy' in words} == {'noeviction'}
 
 
 ARTICLE = 'article:0:{0}'

@@ -1,4 +1,4 @@
-"""The events of a cluster with voters. Their promises need format level 3."""
+"""The events of a cluster with voters."""
 import math
 import os
 import time

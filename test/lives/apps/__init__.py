@@ -24,17 +24,14 @@ from apps.tiers import Tiers
 from apps.uploads import Uploads
 from apps.visitors import Visitors
 
-ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets, Races)
-WITH_LIMITS = (Ballast, Favourites, Records)  # they begin when nodes get their memory limits
-WITH_LRU = (Visitors,)  # it begins with the limits too, on nodes of ordinary size
-WITH_LEVEL_2 = (Devices, LargeRenames)  # they begin when the cluster has that format level
-WITH_VOTERS = (Jobs, Locks)  # they begin with level 2 too, and have clients of their own, since these may wait for a leader
-WITH_SSDS = (Tiers,)  # it begins with level 2 too
+ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets, Races, Devices, LargeRenames, Buckets)
+WITH_LIMITS = (Ballast, Favourites, Records)
+WITH_LRU = (Visitors,)  # with an -lru policy, on nodes of ordinary size
+WITH_VOTERS = (Jobs, Locks)  # they have clients of their own, since these may wait for a leader
+WITH_SSDS = (Tiers,)
 WITH_ROOMY_SSDS = (Photos, Records)  # they take the place of WITH_LIMITS where the SSDs have room for all
 WITH_LINKS = (Articles,)  # it has clients of its own, since its reads may wait for a far region
-WITH_GROUPS = (Logins,)  # it begins with format level 3
-WITH_SPLITS = (Feeds,)  # it begins with that level too, if nodes have split-transactions
+WITH_GROUPS = (Logins,)
+WITH_SPLITS = (Feeds,)  # with groups, if nodes have split-transactions
 WITH_LEAVES = (Prices,)
-WITHOUT_UPGRADE = (Buckets,)  # earlier releases do not keep its promise
-ALL = (ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_LEVEL_2 + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS +
-       WITH_LEAVES + WITH_LRU + WITHOUT_UPGRADE)
+ALL = ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS + WITH_LEAVES + WITH_LRU

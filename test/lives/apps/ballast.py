@@ -18,7 +18,6 @@ FULL, LEAST, MOST = 0.9, 0.5, 1.25  # of maxmemory
 REFILL_S = 4  # ballast fills half of a tiny node in this time
 TURNOVER_S = 50  # and all of an ordinary one in this
 FILLING_S = 10  # or in this, until it is full
-UNCOMPRESSED_TURNOVER_S = 400  # below format level 3, more pages would leave a link no room for a catch-up
 COUNTERS_A_NODE = 30_000  # of those that outgrow an ordinary node. Long names cost less CPU time than more counters
 TOUCHES = 4  # beside visitors, a page has had as many uses as a session at the end of its visit
 MOST_WHILE_BEHIND = 2  # deleted counters take memory until peers have confirmed that
@@ -58,7 +57,6 @@ class Ballast(Application):
 
     def begin(self):
         plan, self.outgrows = self.plan, False
-        self.turnover_s = UNCOMPRESSED_TURNOVER_S if plan.has_links and plan.rises_to_level_3 else TURNOVER_S
         self.page = self.rng.randbytes(PAGE_BYTES // 100) * 100 if plan.ordinary_bytes else self.rng.randbytes(PAGE_BYTES)
         room_bytes = max(plan.ordinary_bytes, *plan.limits) + plan.ssd_bytes * (any(plan.ssds) and not plan.ssds_have_room)
         self.unfilled_bytes = room_bytes * (len(set(plan.founders)) or 1) if plan.ordinary_bytes else 0
@@ -71,7 +69,7 @@ class Ballast(Application):
 
     def ordinary_pages(self, client):
         groups = len({node.group for node in client.node.cluster.nodes} - {None}) or 1
-        return int(self.plan.ordinary_bytes * LOAD_EVERY_S / PAGE_BYTES / (FILLING_S if self.is_filling else self.turnover_s / groups))
+        return int(self.plan.ordinary_bytes * LOAD_EVERY_S / PAGE_BYTES / (FILLING_S if self.is_filling else TURNOVER_S / groups))
 
     def load(self, client, n):
         counters, pages = (300, 4) if self.outgrows or (self.plan.has_many_counters and not self.is_filling) else (10, 10)
@@ -79,7 +77,7 @@ class Ballast(Application):
         if self.plan.ordinary_bytes and not self.outgrows:
             pages = self.ordinary_pages(client)
         turn, db = divmod(n, len(DATABASES))
-        splits = self.plan.splits_transactions and not self.plan.has_groups_at_level_2 and not self.plan.has_visitors
+        splits = self.plan.splits_transactions and not self.plan.has_visitors
         name = f'ballast:{{{turn}}}' if self.plan.has_groups and not splits else f'ballast:{turn}'
         has_large = not all(self.plan.limits)
         page_s = 3 * TURNOVER_S if self.plan.ordinary_bytes else PAGE_S
@@ -108,8 +106,7 @@ class Ballast(Application):
             return
         limits = history.limits
         limit = level = limits.maxmemory[measures[0].start.node]
-        promised = [op for op in measures if op.sent >= history.newest_since or not history.allows('features-after-upgrade')]
-        judge_growth(history, [(op, op.reply.used / limit) for op in promised], verdict)
+        judge_growth(history, [(op, op.reply.used / limit) for op in measures], verdict)
         verdict.tried['a full node makes room'] += sum(op.reply.evicted + op.reply.spilled > 0 for op in measures)
         full_from = FOR_EVER
         for before, op in zip(measures[:1] + measures, measures):

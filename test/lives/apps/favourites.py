@@ -78,8 +78,6 @@ def stays_hot(history, before, use):
     unseen = not use.key.endswith(':shared') and any(o.divides_users and o.overlaps(before.sent, use.done) for o in limits.outages)
     if unseen and not limits.large and may_evict(history, 'hot-key-evicted-in-partition'):
         return False
-    if before.sent < history.newest_since and may_evict(history, 'features-after-upgrade'):
-        return False
     is_outgrown = any(o.how == 'outgrown' and o.overlaps(before.sent, use.done) for o in limits.outages)
     if is_outgrown and limits.small - {use.start.node} and may_evict(history, 'evicted-everywhere'):
         return False

@@ -18,8 +18,7 @@ class LargeRenames(Renaming):
         return client.ask('read', key, [['SCARD', key]])
 
     def publish(self, client, n):
-        name = f'{{{n}}}' if self.plan.has_groups_at_level_2 else n  # earlier releases rename only within a group
-        key, draft = f'edition:{name}', f'edition:draft:{name}'
+        key, draft = f'edition:{n}', f'edition:draft:{n}'
         if client.ask('build', draft, [['EVAL', BUILD, 1, draft, MEMBERS, self.life_s]], value=BYTES, ttl_s=self.life_s).reply != 1:
             return
         for later_s in READS_AFTER_S:

@@ -1,4 +1,4 @@
-"""A ledger without expiries: each order is counted, and added to a set. No write may be lost, at any format level."""
+"""A ledger without expiries: each order is counted, and added to a set. No write may be lost."""
 from apps.application import Application
 
 ORDER_EVERY_S, FACT_SETS, NEW_BOOK_EVERY = 0.2, 3, 50
@@ -50,4 +50,4 @@ class Ledger(Application):
 def since_last_eviction(history, read, known):
     """A set that still has an order must have each later one that was added beside it."""
     first = next((op for op in known if read.reply and op.kind == 'list' and op.value in read.reply.value), None)
-    return [op for op in known if history.knows(op, first)] if first and history.keeps_whole(read, [first]) else []
+    return [op for op in known if history.knows(op, first)] if first else []

@@ -24,8 +24,6 @@ class Limiters(Application):
 
     @staticmethod
     def judge(history, ops, verdict):
-        if not history.promises_expiry(ops):
-            return
         if any(left_open(history, op, ops) for op in ops if op.kind == 'incr') and history.allows('limiter-without-expiry'):
             return
         firsts = [op for op in ops if op.kind in ('count', 'incr') and op.reply == 1]

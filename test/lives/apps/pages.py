@@ -34,7 +34,6 @@ class Pages(Application):
     def judge(history, ops, verdict):
         sets, purges = ([op for op in ops if op.kind == kind] for kind in ('set', 'purge'))
         ends = {op: lives_until(history, op, sets, sets) for op in sets}
-        expiry = history.promises_expiry(ops)
         for read in ops:
             if read.kind != 'read' or not read.answered:
                 continue
@@ -44,11 +43,11 @@ class Pages(Application):
                 stale = [op for op in sets if op.ran_by < purge.sent]
                 if stale and history.knows(read, purge):
                     verdict.check('a purged page is gone', source not in stale, 'purged page shown', read, 'after', purge)
-            if expiry and outlives(history, read, sets):
+            if outlives(history, read, sets):
                 before = [op for op in sets if op.sent < read.sent][-1:]
                 verdict.check('a page ends', not read.reply, 'page outlives its time', read, 'after', before)
             fresh = [op for op in sets if ends[op] > read.done and history.knows(read, op)]
-            if expiry and fresh and history.keeps(read, sets) and not may_be_purged(history, read, fresh[-1], sets, purges):
+            if fresh and history.keeps(read, sets) and not may_be_purged(history, read, fresh[-1], sets, purges):
                 verdict.check('a hot page hits', read.reply or history.given_up(read, ops), 'hot page missed', read, 'after', fresh[-1])
 
 

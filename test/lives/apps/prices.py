@@ -57,7 +57,7 @@ class Prices(Application):
             judge_order(history, views, hidden, {write: outdated[write] for write in sets.values()}, rivals, verdict)
             for view in views:
                 verdict.check('a price was stored', view.reply in (None, *sets), 'price invented', view)
-                if history.promises_expiry(ops) and outlives(history, view, sets.values()):
+                if outlives(history, view, sets.values()):
                     verdict.check('a copy expires', not view.reply, 'copy outlives its time', view)
                 removed = may_be_removed(history, view, rivals.get(view.reply, []))
                 for change in (change for change in changes if change not in removed):
@@ -97,7 +97,7 @@ def rivals_of(history: Any, write: Any, ops: list[Any]) -> list[Any]:
 def may_be_removed(history: Any, view: Any, rivals: list[Any]) -> list[Any]:
     """The SETs among the `rivals` of a value that a DEL or an eviction may have removed without it. The value then wins again."""
     begun = [op for op in rivals if op.sent <= view.done]
-    has_removal = history.limits.hold_for(view) or any(op.kind == 'del' for op in begun)
+    has_removal = bool(history.limits) or any(op.kind == 'del' for op in begun)
     return [op for op in begun if op.kind == 'set' and has_removal]
 
 
@@ -117,7 +117,7 @@ def judge_order(history: Any, views: list[Any], hidden: set[Any], outdated: dict
             passed |= {write for write in outdated if write.value == view.reply}
         elif view in hidden:
             shown.clear()
-        elif not history.limits.hold_for(view):
+        elif not history.limits:
             ended |= {value for value, last in shown.items()
                       if has_one_source(history, last, view) or not may_be_removed(history, view, rivals.get(value, []))}
 
@@ -146,6 +146,6 @@ def last_trip(history: Any, view: Any) -> Any:
 def must_be_there(history: Any, view: Any, write: Any, changes: list[Any]) -> bool:
     """A leaf misses rather than going back, if a value that it has shown is lost with a member."""
     sets = [op for op in changes if op.sent <= view.done]
-    if history.limits.hold_for(view) or not history.promises_expiry(sets) or any(op.kind != 'set' for op in sets):
+    if history.limits or any(op.kind != 'set' for op in sets):
         return False
     return view.done < lives_until(history, write, sets, sets) and all(op.answered and history.spread_by(op) is not None for op in sets)

@@ -154,6 +154,6 @@ def judge_parts(history, read, known, earlier, verdict):
     parts, due = set(read.reply.parts), {part for op in known for part in op.value}
     judge_presence(history, read, earlier, due <= parts, verdict)
     for op in earlier:
-        together = set(op.value) | set(op.reply.parts if op.reply and history.keeps_whole(read, earlier) else ())
+        together = set(op.value) | set(op.reply.parts if op.reply else ())
         if parts & together and (op in known or parts & set(op.value)):
             verdict.check('a record is whole', together & due <= parts, 'record not whole', read, 'after', earlier)

@@ -94,9 +94,8 @@ class Sessions(Application):
 
     @staticmethod
     def judge(history, ops, verdict):
-        expiry = history.promises_expiry(ops)
         logouts = [op for op in ops if op.kind in ('logout', 'expire now')]
-        final = [op for op in logouts if op.kind == 'logout' or (expiry and op.reply == 1)]
+        final = [op for op in logouts if op.kind == 'logout' or op.reply == 1]
         visits = [op for op in ops if op not in logouts]
         writes = [op for op in visits if op.ttl_s is not None and (op.reply or not op.answered)]
         sets = [op for op in writes if op.kind == 'store']
@@ -108,11 +107,11 @@ class Sessions(Application):
             logout = next((op for op in final if history.knows(read, op)), None)
             if logout:
                 verdict.check('a logout stays', not read.reply, 'logout undone', read, 'after', logout)
-            if expiry and read.kind != 'login':
+            if read.kind != 'login':
                 judge_end(history, read, writes, verdict)
-            if expiry and not any(op.sent <= read.done for op in logouts + missed):
+            if not any(op.sent <= read.done for op in logouts + missed):
                 known = [op for op in writes if history.knows(read, op)]
-                if (history.keeps_whole if read.reply else history.keeps)(read, writes):
+                if read.reply or history.keeps(read, writes):
                     judge_life(read, known, ends, verdict)
 
 

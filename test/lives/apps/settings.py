@@ -30,8 +30,6 @@ class Settings(Application):
     @staticmethod
     def judge(history, ops, verdict):
         chosen, defaults = ([op for op in ops if op.value == value] for value in ('chosen', 'default'))
-        if not history.promises_expiry(ops):
-            return
         winners = [op for op in chosen if all(default.ran_by + history.slack_s < op.sent - op.lag_s for default in defaults)]
         for read in ops:
             if read.kind != 'read' or not read.answered or (not read.reply and history.given_up(read, ops)):
