@@ -50,7 +50,7 @@ def start_regions(stack):
     """Returns the nodes' rest-ports, and a client of each node."""
     links = Links(3)
     ports, own = with_ports(3, {i: ["--region", name, "--gossip-advertise", links.addresses[i]] for i, name in enumerate(REGIONS)})
-    cluster = stack.enter_context(Cluster(3, *USERS, *OPTIONS, "--join", ",".join(links.addresses), own=own, awaits_level=False))
+    cluster = stack.enter_context(Cluster(3, *USERS, *OPTIONS, "--join", ",".join(links.addresses), own=own))
     for door, port in zip(links.doors, cluster.gossip):
         spawn(links.relay, door, port)
     clients = [connect(port) for port in cluster.ports]

@@ -5,7 +5,7 @@ Only the parsing and running of requests is counted, since the work of timers gr
 Loads that end in -PEER count the merging of deltas on a second node instead. GET-LEAF counts hits on a leaf.
 Loads that end in -MEMBER count the requests of a node that has a peer, and those that end in -DELTA its encoding of deltas.
 Loads that end in -RULE run beside a rule of cache-keys for other keys.
-A server that has format levels runs at its highest one. ONLY=GET,GET-USER in the environment chooses among the loads."""
+ONLY=GET,GET-USER in the environment chooses among the loads."""
 import os
 import re
 import socket

@@ -1,6 +1,5 @@
 """The servers compared: one table says how each starts; processes, memory and CPU by pid."""
 import contextlib
-import functools
 import os
 import random
 import shutil
@@ -28,17 +27,11 @@ def redis_like(binary):
     return command
 
 
-@functools.cache
-def founds_at_once(binary):
-    """Otherwise a new cluster changes its format level in the middle of a measurement. Earlier releases lack the option."""
-    return ["--new-cluster-ms", "0"] if b"new-cluster-ms" in subprocess.run([binary, "--help"], capture_output=True).stdout else []
-
-
 def anneal(binary):
     def command(port, folder, join):
         peers = ["--join", ",".join("127.0.0.1:%d" % (p + 1) for p in join), "--join-patience-ms", "0"] if join else []
         return [binary, "--port", str(port), "--bind", "127.0.0.1", "--threads", "1",
-                "--dir", folder, "--gossip-port", str(port + 1)] + NO_DISK + peers + founds_at_once(binary)
+                "--dir", folder, "--gossip-port", str(port + 1), "--new-cluster-ms", "0"] + NO_DISK + peers
     return command
 
 

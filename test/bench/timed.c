@@ -1,20 +1,9 @@
-/* Bytes that a key with an expiry asks for, averaged over names of 8 to 39 bytes and values of 1 to 97. The log is not counted.
- *
- * It also builds in the tree of b70f733, which has no format levels. */
+/* Bytes that a key with an expiry asks for, averaged over names of 8 to 39 bytes and values of 1 to 97. The log is not counted. */
 #include <stdio.h>
 
 #include "lattice/cache/state.h"
 #include "lattice/shard.h"
 #include "test/bench/keys.h"
-
-#if __has_include("lattice/storage/level.h")
-#include "lattice/storage/level.h"
-#else
-#define LEVEL_LIFETIMES 0
-#define shard_set_level(shard, level) ((void)0)
-#define shard_set_until(shard, ref, value, at_ms, now_ms)                                                                                  \
-    (shard_set(shard, ref, value, false, now_ms), shard_expire(shard, ref, at_ms, now_ms))
-#endif
 
 enum { KEYS = 200000, KEYS_A_MS = 100, HOUR_MS = 3600000 };
 #define START_MS INT64_C(1800000000000)
@@ -42,10 +31,7 @@ static void measure(const struct shard_config *config, enum load load) {
     static struct keys keys;
     struct shard *shards[SHARDS];
     uint64_t asked = 0, held = 0;
-    for (uint32_t s = 0; s < SHARDS; s++) {
-        shards[s] = shard_new(s, config);
-        shard_set_level(shards[s], LEVEL_LIFETIMES);
-    }
+    for (uint32_t s = 0; s < SHARDS; s++) shards[s] = shard_new(s, config);
     for (uint64_t i = 0; i < 2 * (uint64_t)KEYS; i++) {
         uint64_t n = i % KEYS;
         keys.name_len = 8 + n % 32;

@@ -47,7 +47,7 @@ def serve(clients, names):
         return counted == {name: names.count(name) for name in names} and sum(row["slots"] for row in rows.values()) == SLOTS
 
     until(lambda: all(map(hears_all, clients)))
-    until(lambda: all(c.info()["format_level"] >= 2 and answers(c) for c in clients))
+    until(lambda: all(map(answers, clients)))
 
 
 def answers(c):
@@ -75,7 +75,7 @@ def plan(c, *command):
         try:
             replies.append(c.execute_command("ANNEAL", *command))
         except redis.ResponseError as error:
-            assert "format level" in str(error) or "reaches no node" in str(error)
+            assert "announced its room" in str(error) or "reaches no node" in str(error)
         return replies
 
     until(is_taken)

@@ -40,7 +40,7 @@ class KeptCluster(Cluster):
         """copied: the kept folders that this one begins with."""
         self.name, self.copied, self.has_store = name, copied, has_store
         self.cluster_ports = [free_port() for _ in CLUSTERS[name]]
-        super().__init__(len(CLUSTERS[name]), *COMMON, *options, memcached=True, awaits_level=False, **more)
+        super().__init__(len(CLUSTERS[name]), *COMMON, *options, memcached=True, awaits_peers=False, **more)
 
     def start(self, i, *options):
         """Does not wait until the node has loaded, since it may need the others for that."""

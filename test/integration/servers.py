@@ -24,7 +24,7 @@ for _name in [name for name in os.environ if name.startswith("AWS_")]:
 os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
 CLOCK = os.path.join(os.path.dirname(SERVER), "test", "integration", "clock.so")
 LOST_WRITES = 2  # the exit code of a node whose writes no peer has confirmed
-LEVEL_UNSEEN = {"--new-cluster-ms", "--join", "--logfile"}  # with these options, a node may not print its format level soon
+PEERS_UNSEEN = {"--join", "--logfile"}  # with these options, a node may not print that it has met the others
 NO_DISK = ("--appendonly", "no", "--save", "")  # a node that runs from memory alone
 KEYED = ("--cluster-key-file", os.path.join(ROOT, "test/integration/cluster.key"))  # a cluster needs a key if its clients must log in
 LIFETIME_S = "600"  # whatever happens to the test
@@ -44,7 +44,7 @@ def share_of_worker(ports):
 
 
 def with_room_above(ports):
-    """In release b70f733, a gossip port needs the port that is 1000 higher, for broadcasts. So every other thousand is left out."""
+    """0.5.0 takes the port 1000 higher for the broadcast port of an address without `@port`. So every other thousand is left out."""
     return [port for port in ports if port // 1000 % 2 == 0 and port + 1000 in ports]
 
 
@@ -107,12 +107,6 @@ def connected(clients):
 
 def agree(clients, seconds=30):
     until(lambda: len({digest(c) for c in clients}) == 1, seconds)
-
-
-@functools.cache
-def knows_levels(binary):
-    """False for releases before format levels."""
-    return b"new-cluster-ms" in subprocess.run([binary, "--help"], capture_output=True, timeout=60).stdout
 
 
 def with_hosts(folder):
@@ -219,10 +213,10 @@ class Server:
 class Cluster:
     """Nodes of anneal that know each other; `with` ends them and removes their directories."""
 
-    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None, awaits_level=True, binary=SERVER):
+    def __init__(self, nodes, *options, redis=False, clocks=None, memcached=False, own=None, awaits_peers=True, binary=SERVER):
         """clocks: by how many seconds those of some nodes are ahead, by node. memcached: each node has a memcached-port.
         own: options that only some nodes get, by node. redis: True, or the program that runs in place of redis-server.
-        awaits_level: False if the nodes or their data are of an earlier release, or if the nodes do not meet."""
+        awaits_peers: False if the nodes do not meet, or if the test must begin before they do."""
         self.dir = tempfile.mkdtemp(prefix="anneal-test-")
         self.clocks, self.passed_s = set(), 0
         for i, seconds in (clocks or {}).items():
@@ -234,8 +228,8 @@ class Cluster:
         self.nodes = [None] * nodes
         for i in range(nodes):
             self.start(i)
-        if awaits_level:
-            self.await_level()
+        if awaits_peers:
+            self.await_peers()
         self.redis = None
         if redis:
             port = free_port()
@@ -245,12 +239,14 @@ class Cluster:
             self.redis = Server([program, "--port", str(port), "--bind", "127.0.0.1", "--save", "", "--appendonly", "no",
                                  "--dir", directory], port, directory)
 
-    def await_level(self):
-        """A cluster stays at format level 1 if a node is stopped or cut off too soon."""
+    def await_peers(self):
+        """Until each node has met all others, so that a test may stop one or cut it off."""
+        def peers_met(node):
+            return len(set(re.findall(r"member (\w{16}) .*is up", node.output())))
+
         options = self.options + [word for own in self.own.values() for word in own]
-        if not knows_levels(SERVER) or LEVEL_UNSEEN.intersection(options):
-            return
-        until(lambda: all(re.search("the format level is (3|2: stored)", node.output()) for node in self.nodes))
+        if not PEERS_UNSEEN.intersection(options):
+            until(lambda: all(peers_met(node) >= len(self.nodes) - 1 for node in self.nodes))
 
     def set_clock(self, i, seconds):
         """Of a node that runs, if it was started with a clock that may be wrong; else from its next start on."""
@@ -279,7 +275,7 @@ class Cluster:
         command = [binary, "--port", str(self.ports[i]), "--gossip-port", str(self.gossip[i]), "--dir", directory,
                    "--enable-debug-command", "local", "--join-patience-ms", "0"]
         command += [] if "--join" in self.options else ["--join", join]  # a second one would replace it, with a warning
-        command += (["--new-cluster-ms", "0"] if knows_levels(binary) else []) + [*self.options, *self.own.get(i, []), *options]
+        command += ["--new-cluster-ms", "0", *self.options, *self.own.get(i, []), *options]
         if self.memcached:
             command += ["--memcached-port", str(self.memcached[i])]
         if i in self.clocks:  # address sanitizers want to be loaded first, and need not be

@@ -50,7 +50,7 @@ def linked(names, *options, own=None):
     own[len(names) - 1] += ["--voter", "yes"]
     common = "--groups", str(len(set(names))), "--shards", "8", "--threads", "1", "--voters", "1", "--decided-keys", "d:"
     common += "--join", ",".join(links.addresses)
-    with Cluster(len(names), *common, *options, own=own, memcached=True, awaits_level=False) as cluster:
+    with Cluster(len(names), *common, *options, own=own, memcached=True, awaits_peers=False) as cluster:
         for door, port in zip(links.doors, cluster.gossip):
             spawn(links.relay, door, port)
         clients = [client(cluster, i) for i in range(len(names))]

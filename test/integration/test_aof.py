@@ -246,8 +246,8 @@ def test_nothing_expires_during_the_replay_and_peers_get_only_its_result():
         assert b"s:extended" in logged and b"s:logout" not in logged
 
 
-def test_fields_with_a_ttl_wait_for_the_format_level_of_a_new_node():
-    with Moved(aof(snapshot(), commands(f"hsetex h pxat {FAR_MS} fields 1 a 1")), *LOGS, "--new-cluster-ms", "300") as cluster:
+def test_fields_keep_their_ttl():
+    with Moved(aof(snapshot(), commands(f"hsetex h pxat {FAR_MS} fields 1 a 1")), *LOGS) as cluster:
         assert run(cluster.up(), "hpexpiretime h fields 1 a") == [FAR_MS]
 
 

@@ -94,7 +94,7 @@ def crash_within(cluster, i, command):
 
 
 def test_a_large_rename_that_a_crash_interrupts_is_whole_after_the_restart():
-    with Cluster(1, "--appendonly", "yes", "--new-cluster-ms", "0") as cluster:
+    with Cluster(1, "--appendonly", "yes") as cluster:
         c = connect(cluster, 0)
         rank(c, "ranking", 5), rank(c, "next", 20000)
         crash_within(cluster, 0, lambda: c.rename("next", "ranking"))

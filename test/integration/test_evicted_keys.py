@@ -35,7 +35,6 @@ def counts(client):
 @pytest.fixture(scope="module")
 def running():
     with nodes([], EDGE, options=["--enable-debug-command", "yes"]) as (_, large, small):
-        until(lambda: number(small, "format_level") >= 3)
         yield large, small
 
 

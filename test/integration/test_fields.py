@@ -14,7 +14,6 @@ FAR = 9999999999999
 def clients_of(cluster):
     clients = [redis.Redis("127.0.0.1", port=port, socket_timeout=60) for port in cluster.ports]
     connected(clients)
-    until(lambda: all(c.info("everything")["format_level"] == 3 for c in clients))
     return [c.execute_command for c in clients], clients
 
 
@@ -114,7 +113,7 @@ def test_a_new_node_loads_a_file_with_expiries_of_fields(pair):
         shutil.rmtree(directory)
         os.mkdir(directory)
         subprocess.run(["redis-cli", "-p", str(pair.ports[0]), "--rdb", os.path.join(directory, "dump.rdb")], check=True, timeout=60)
-        cluster.start(0, "--new-cluster-ms", "300", "--join", "")
+        cluster.start(0, "--join", "")
         (say,), _ = clients_of(cluster)
         until(lambda: say("HPEXPIRETIME", "filed", "FIELDS", 1, "a") == [FAR])
     pair.says[0]("DEL", "filed")
@@ -131,19 +130,3 @@ def test_expiries_of_fields_are_in_checkpoints_and_in_the_log():
         (say,), _ = clients_of(cluster)
         assert say("HPEXPIRETIME", "h", "FIELDS", 2, "a", "b") == [FAR, FAR - 1]
         assert say("OBJECT", "ENCODING", "h", infotype="encoding") == b"listpackex"
-
-
-def test_the_first_clients_of_a_new_node_wait_for_the_format_level():
-    with Cluster(1, "--new-cluster-ms", "300", "--join", "") as cluster:
-        client = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=60)
-        assert client.execute_command("HSETEX", "h", "PXAT", FAR, "FIELDS", 1, "a", 1) == 1
-
-
-def test_fields_do_not_expire_at_the_first_format_level():
-    with Cluster(1, "--new-cluster-ms", "86400000", "--join", "") as cluster:
-        client = redis.Redis("127.0.0.1", port=cluster.ports[0], socket_timeout=60)
-        client.hset("h", "a", 1)
-        transaction = client.pipeline().execute_command("HEXPIRE", "h", 10, "FIELDS", 1, "a")
-        with pytest.raises(redis.ResponseError, match="ANNEAL UPGRADE"):
-            transaction.execute()
-        assert client.execute_command("HGETDEL", "h", "FIELDS", 1, "a") == [b"1"]

@@ -348,7 +348,7 @@ def test_a_client_with_bcast_hears_of_each_change_in_another_group_once():
 @pytest.mark.parametrize("round_", range(3))
 def test_the_first_commands_of_a_new_cluster_wait_for_all_groups(round_):
     own = {i: ["--group", name] for i, name in enumerate("abc")}
-    with Cluster(3, "--groups", "3", "--shards", "8", own=own, awaits_level=False) as cluster:
+    with Cluster(3, "--groups", "3", "--shards", "8", own=own, awaits_peers=False) as cluster:
         connections = [client(cluster, i).connection_pool.get_connection("MSET") for i in range(3)]
         for connection in connections:
             connection.send_command("MSET", A, round_, B, round_, C, round_)

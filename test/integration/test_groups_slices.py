@@ -23,11 +23,6 @@ def fill(c, name, count, *words):
         c.eval(FILL, 1, TAG + name, first, *words)
 
 
-def drain(clients, group, *options):
-    until(lambda: all(c.info()["format_level"] >= 3 for c in clients))
-    plan(clients[0], "DRAIN", group, *options)
-
-
 def own_keys(c):
     """Also those that clients do not see."""
     return sum(row["keys"] for row in c.info("keyspace").values())
@@ -73,7 +68,7 @@ def test_large_keys_of_all_types_arrive_whole():
     with grouped("abb", shards=32) as (_, clients):
         make_all_types(clients[0])
         before = read_all_types(clients[0])
-        drain(clients, "a")
+        plan(clients[0], "DRAIN", "a")
         settle(clients)
         for c in clients[1:]:
             assert [what for what, value in read_all_types(c).items() if value != before[what]] == []
@@ -89,7 +84,7 @@ def test_large_key_takes_no_second_copy_at_either_end():
     with grouped("ab") as (cluster, clients):
         fill(clients[0], "pages", 16000, "HSET", "f#", "x" * 4000)
         source = peak_bytes(cluster, 0)
-        drain(clients, "a")
+        plan(clients[0], "DRAIN", "a")
         settle(clients)
         assert clients[1].hlen(TAG + "pages") == 16000
         assert peak_bytes(cluster, 0) < source + 32 * MB
@@ -101,7 +96,7 @@ def test_hash_arrives_while_its_fields_expire():
     with grouped("ab") as (_, clients):
         fill(clients[0], "timed", 30000, "HSET", "f#", "v")
         fill(clients[0], "timed", 20000, "HPEXPIRE", "#", "FIELDS", 1, "f#")
-        drain(clients, "a")
+        plan(clients[0], "DRAIN", "a")
         settle(clients)
         assert clients[1].hmget(TAG + "timed", [f"f{n + 1}" for n in range(20000, 30000)]) == ["v"] * 10000
         assert clients[1].hget(TAG + "timed", "f1") is None
@@ -112,7 +107,7 @@ def test_no_part_stays_at_a_target_that_runs_out_of_room():
     with grouped("ab", "--move-bytes-per-second", "1") as (_, (source, target)):
         source.mset({key_in(0, 2, f"first:{n}:"): "x" * 100 for n in range(100)})
         target.set(key_in(1, 2), "x" * 8 * MB)
-        drain([source, target], "a")
+        plan(source, "DRAIN", "a")
         late = next(name for name in map(str, range(100)) if source.set(TAG + name, 1) and is_held_by(source, TAG + name))
         fill(source, late, 8000, "RPUSH", "x" * 1000)
         target.config_set("maxmemory-policy", "noeviction")
@@ -143,7 +138,7 @@ def test_largest_nodes_send_and_receive():
         pages = {f"{TAG}{n}": random.Random(n).randbytes(25000).hex() for n in range(200)}
         for key, page in pages.items():
             clients[0].set(key, page)
-        drain(clients, "a")
+        plan(clients[0], "DRAIN", "a")
         settle(clients)
         assert [key for key, page in pages.items() if clients[3].get(key) != page] == []
         assert (clients[1].info()["groups_moved_keys_sent"], clients[2].info()["groups_moved_keys_received"]) == (0, 0)
@@ -159,7 +154,7 @@ def test_hot_keys_of_both_groups_stay_in_memory_beside_ssds(tmp_path):
                 c.mset({key: key.ljust(4000) for key in its[at:at + 50]})
             for _ in range(30):
                 c.mget(its[:100])
-        drain(clients, "a")
+        plan(clients[0], "DRAIN", "a")
         settle(clients)
         reads = []
         for its in keys:

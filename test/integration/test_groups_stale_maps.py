@@ -33,7 +33,6 @@ def drain_without(member, clients):
 def test_writes_of_all_kinds_reach_the_owner():
     members = [f"m{n}" for n in range(6000)]
     with grouped("aab") as (cluster, (a, stale, b)):
-        until(lambda: all(c.info()["format_level"] >= 3 for c in (a, stale, b)))
         a.mset(dict.fromkeys(KEYS + [TAG + "from", TAG + "ttl", TAG + "long"], "old"))
         a.sadd(TAG + "set", *members)
         a.sadd(TAG + "deleted", *members)
@@ -66,7 +65,6 @@ def test_writes_of_all_kinds_reach_the_owner():
 def test_deletes_in_another_database_reach_keys_on_an_ssd(tmp_path):
     ssds = {i: ["--ssd-dir", str(tmp_path / str(i)), "--ssd-max-size", "256mb", "--maxmemory", "4mb"] for i in (1, 2)}
     with grouped("aab", own=ssds) as (cluster, clients):
-        until(lambda: all(c.info()["format_level"] >= 3 for c in clients))
         a, stale, b = (client(cluster, i, db=3) for i in range(3))
         for key in KEYS:
             a.set(key, "v" * 20000)
@@ -83,7 +81,6 @@ def test_deletes_in_another_database_reach_keys_on_an_ssd(tmp_path):
 def test_a_member_of_the_target_keeps_its_writes():
     own = "{%s}" % key_in(1, 2)
     with grouped("abb") as (cluster, (a, b, stale)):
-        until(lambda: all(c.info()["format_level"] >= 3 for c in (a, b, stale)))
         a.mset(dict.fromkeys(KEYS, "old"))
         a.rpush(TAG + "list", "x", "y")
         b.mset({own + "deleted": 1, own + "count": 100})

@@ -14,7 +14,6 @@ from test_http import Web, WebLeaf, get, state
 from voters import PATIENT, client
 
 pytestmark = pytest.mark.long
-UNFOUNDED = ("--new-cluster-ms", "3600000")
 
 
 def names(http):
@@ -86,11 +85,11 @@ def test_nodes_with_a_wrong_join_or_a_wrong_key(tmp_path):
     key = tmp_path / "key"
     key.write_text(os.urandom(32).hex())
     key.chmod(0o600)
-    with Web(1) as first, Web(1, "--join", f"127.0.0.1:{first.ports[0]}", *UNFOUNDED) as astray, Web(1) as locked:
+    with Web(1) as first, Web(1, "--join", f"127.0.0.1:{first.ports[0]}") as astray, Web(1) as locked:
         locked.nodes[0].stop()
         locked.start(0, "--join", f"127.0.0.1:{first.gossip[0]}", "--cluster-key-file", str(key), loaded=False)
         for cluster, words in ((first, {"wrong_key": "cannot decrypt"}),
-                               (astray, {"failing_join": str(first.ports[0]), "low_format_level": "ANNEAL UPGRADE"}),
+                               (astray, {"failing_join": str(first.ports[0])}),
                                (locked, {"wrong_key": "reject this one", "not_serving": "/readyz says cluster-key-file"})):
             expect(redis.Redis("127.0.0.1", cluster.ports[0]), cluster.http[0], cluster.nodes[0], words)
 

@@ -25,7 +25,6 @@ MORE_RIGHTS = " +info +time +cluster|nodes +@read +@transaction +select +asking 
 def spread_cluster():
     with grouped("ab", "--decided-keys", DECIDED, "--voters", "1", "--final-deletes", "k 3600",
                  own={0: ["--voter", "yes"]}) as (cluster, _):
-        cluster.await_level()
         yield cluster
 
 
@@ -259,7 +258,6 @@ def test_end_reports_evictions(tmp_path):
 def test_end_reports_what_a_node_of_another_group_may_have_lost(tmp_path):
     with source(tmp_path) as port, grouped("ab") as (cluster, _):
         origin, node, other, url = plain(port), plain(cluster.ports[0]), plain(cluster.ports[1]), f"redis://127.0.0.1:{port}"
-        cluster.await_level()
         run(other, "config set maxmemory 4mb maxmemory-policy allkeys-lru")
         run(origin.pipeline(), *[f"setrange {FAR}{i} 50000 x" for i in range(160)]).execute()
         follow(node, origin, url)

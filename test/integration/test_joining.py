@@ -104,7 +104,6 @@ def test_the_first_pod_gets_ready_although_its_name_lists_only_ready_pods(servic
     service.lists("127.0.0.2", "::1")
     second = serves(service.start("127.0.0.3", "--new-cluster-ms", 1000))
     assert second.get("key") == b"value"
-    until(lambda: [client.info()["format_level"] for client in (first, second)] == [3, 3])
 
 
 @needs_hosts

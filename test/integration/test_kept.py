@@ -6,11 +6,10 @@ import shutil
 import time
 
 import pytest
-import redis
 
 import kept_features as features
 from servers import Cluster
-from stores import checkpointed, connect, contents, on_directory, until
+from stores import checkpointed, connect, contents, on_directory
 
 KEPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "kept")
 VERSIONS = sorted(name for name in os.listdir(KEPT) if os.path.isdir(os.path.join(KEPT, name)) and name[0] != "_")
@@ -40,7 +39,7 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
         seen = json.load(f)
     copy = shutil.copytree(os.path.join(KEPT, version, place), tmp_path / place)
     options = on_directory(copy) if place == "store" else ["--appendonly", "yes", "--dir", str(copy)]
-    with Cluster(1, "--shards", "4", *options, *apart(tmp_path), awaits_level=False) as cluster:
+    with Cluster(1, "--shards", "4", *options, *apart(tmp_path)) as cluster:
         client = connect(cluster, 0)
         assert as_json(client) == seen
         client.zadd("new", {"member": 1.5})
@@ -57,10 +56,9 @@ def test_data_of_earlier_versions_are_read(version, place, tmp_path):
 
 
 @pytest.mark.parametrize("place, logs", [("disk", "yes"), ("disk", "no"), ("store", "no")])
-@pytest.mark.parametrize("version, level", [("b70f733", 1), ("f74675ce", 2), ("64a174d5", 3),
-                                            *(pytest.param(*kept, marks=pytest.mark.long)
-                                              for kept in [("ce438d6e", 3), ("b61b7eda-level-1", 1), ("b61b7eda", 3)])])
-def test_every_feature_is_read_before_and_after_the_upgrade(version, level, place, logs, tmp_path):
+@pytest.mark.parametrize("version", ["b70f733", "f74675ce", "64a174d5", *(
+    pytest.param(kept, marks=pytest.mark.long) for kept in ["ce438d6e", "b61b7eda-level-1", "b61b7eda"])])
+def test_every_feature_is_read_before_and_after_a_new_checkpoint(version, place, logs, tmp_path):
     kept = os.path.join(KEPT, version)
     with open(os.path.join(kept, "contents.json")) as f, open(os.path.join(kept, "features.json")) as g:
         seen, replies = json.load(f), json.load(g)
@@ -68,33 +66,19 @@ def test_every_feature_is_read_before_and_after_the_upgrade(version, level, plac
     options = on_directory(copy) if place == "store" else ["--dir", str(copy)]
     options += ["--shutdown-timeout", "0"]  # the other member never comes
     then = {0: calendar.timegm((2027, 1, 1, 0, 0, 0)) - time.time()}  # a revocation in the data ends in 2036
-    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, *apart(tmp_path), memcached=True, clocks=then, awaits_level=False) as cluster:
-        def restarted(level):
+    with Cluster(1, "--shards", "4", "--appendonly", logs, *options, *apart(tmp_path), memcached=True, clocks=then) as cluster:
+        def restarted():
             assert cluster.nodes[0].stop() == 0
             cluster.start(0, loaded=False)
             client = connect(cluster, 0)
-            assert client.info("replication")["format_level"] == level
+            assert client.info("replication")["format_level"] == 3
             assert as_json(client) == seen
             assert features.read(cluster.ports[0], features.memcached_of(cluster, 0)) == replies
             return client
 
-        highest = connect(cluster, 0).info("replication")["format_level_highest"]
-        client = restarted(level)
-        if level < highest:
-            with pytest.raises(redis.ResponseError, match="every member must be up"):  # the node that wrote beside this one
-                client.execute_command("ANNEAL", "UPGRADE")
-            for member in client.execute_command("ANNEAL", "NODES")[1:]:
-                until("the member is forgotten", lambda: is_forgotten(client, member[1]))
-        assert client.execute_command("ANNEAL", "UPGRADE") == b"OK"
-        client = restarted(highest)
+        assert connect(cluster, 0).info("replication")["format_level"] == 3
+        client = restarted()
         checkpointed(client) if place == "store" else client.save()
-        client = restarted(highest)
+        client = restarted()
         client.execute_command("PURGE", "stays")
         assert client.exists("page:a", "page:b", "tagged:a", "tagged:b", "soft:a") == 1
-
-
-def is_forgotten(client, node):
-    try:
-        return client.execute_command("ANNEAL", "FORGET", node)
-    except redis.ResponseError:
-        return False

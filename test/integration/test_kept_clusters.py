@@ -13,7 +13,6 @@ from servers import Cluster, until
 from stores import client_of, connect
 
 OPENED_AT = calendar.timegm((2028, 1, 1, 0, 0, 0))  # the revocations end in 2036
-LEVELS = {"f74675ce": 2, "64a174d5": 3, "ce438d6e": 3, "b61b7eda": 3}
 AT_LEVEL_3 = ["64a174d5", *(pytest.param(commit, marks=pytest.mark.long) for commit in ("ce438d6e", "b61b7eda"))]
 pytestmark = pytest.mark.parametrize("commit", ["f74675ce", *AT_LEVEL_3])
 from_each_place = pytest.mark.parametrize("place", ["disk", "store"])
@@ -33,7 +32,7 @@ def opened(commit, name, place, *options, at=OPENED_AT):
 
 def check(commit, cluster):
     for i in range(len(cluster.nodes)):
-        assert connect(cluster, i).info()["format_level"] == LEVELS[commit]  # a higher one would bar the way back
+        assert connect(cluster, i).info()["format_level"] == 3
         values.check_values(cluster, i)
         values.check_users(cluster, i)
     values.check_tags(connect(cluster, 0))
@@ -46,9 +45,8 @@ def test_a_node_has_its_values_and_users(commit, place):
 
 
 @pytest.mark.parametrize("name", ["alone", "ssd"])
-def test_all_is_there_after_an_upgrade_and_a_new_checkpoint(commit, name):
+def test_all_is_there_after_a_new_checkpoint(commit, name):
     with opened(commit, name, "disk") as (cluster, (client,)):
-        voters.retried(client.execute_command, "ANNEAL", "UPGRADE", errors=["has not answered"])
         voters.retried(client.save, errors=["in progress"])
         cluster.restart()
         client = connect(cluster, 0)

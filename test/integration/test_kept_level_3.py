@@ -29,7 +29,6 @@ def test_a_node_without_a_log_has_what_it_saved_at_its_stop(commit, name):
 
 def test_a_backup_with_several_passes_is_restored(commit):
     with opened(commit, "alone", "nothing") as (cluster, (client,)):
-        until(lambda: client.info()["format_level"] >= 3)
         assert "restored 19 keys, 2 revocations" in tool("restore", KEPT / commit / "backup", cluster.ports[0])  # one key has expired
         values.check_values(cluster, 0)
         values.check_tags(client)

@@ -25,7 +25,6 @@ def fill(c, kind, key, name="m", count=MANY):
 def connect(cluster):
     cs = [redis.Redis("127.0.0.1", port=p, socket_timeout=60) for p in cluster.ports]
     connected(cs)
-    until(lambda: all(c.info("replication")["format_level"] >= 2 for c in cs))
     return cs
 
 

@@ -77,7 +77,7 @@ def test_leaves_share_a_directory_but_not_with_a_member(hub, tmp_path):
 
 
 def test_each_wrong_upstream_is_explained_and_passed_over(hub):
-    with Leaf(hub.ports) as other, members(1, "--voter", "only", "--voters", "1", "--decided-keys", "d:", awaits_level=False) as voter:
+    with Leaf(hub.ports) as other, members(1, "--voter", "only", "--voters", "1", "--decided-keys", "d:") as voter:
         wrong = {free_port(): "cannot connect", hub.redis.port: "it does not know the command ANNEAL",
                  hub.gossip[0]: "gossip port", other.port: "is a leaf itself", voter.ports[0]: "is only a voter"}
         with Leaf([*wrong, *hub.ports]) as leaf:

@@ -38,7 +38,6 @@ def test_a_busy_leaf_goes_on_in_a_minority_and_late_writes_merge():
 def test_the_doctor_takes_the_removal_of_an_outdated_session_for_no_logout():
     with members(2, *SHORT_WAIT) as cluster, moving(cluster.ports[0]) as (leaf, move):
         (a, b), c = cluster.clients, leaf.client
-        cluster.await_level()
         a.set("sess:1", "old")
         isolate_first(cluster)
         c.set("sess:1", "new")

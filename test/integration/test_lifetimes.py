@@ -29,7 +29,6 @@ def nodes(count, *options, **more):
     with Cluster(count, *options, **more) as cluster:
         cluster.clients = [redis.Redis("127.0.0.1", port=port, socket_timeout=60) for port in cluster.ports]
         connected(cluster.clients)
-        until(lambda: all(stat(c, "format_level") == 3 for c in cluster.clients))
         yield cluster
 
 

@@ -3,15 +3,10 @@ import pathlib
 import random
 import socket
 
-import pytest
 from servers import Cluster, agree, connected, digest, until
 from stores import client_of, connect
 
 DENSE = [f"m{i}" for i in range(3000)]
-
-
-def reach_highest_level(clients):
-    until(lambda: all(c.info("replication")["format_level"] == 3 for c in clients))
 
 
 def random_change(rng):
@@ -26,14 +21,10 @@ def random_change(rng):
     ])
 
 
-@pytest.mark.parametrize("nodes", [1, 2], ids=["first level", "highest level"])
-def test_replies_and_values_are_those_of_redis(nodes):
-    options = ["--join", "127.0.0.1:1"] if nodes == 1 else []
-    with Cluster(nodes, *options, redis=True) as cluster:
-        clients, theirs = [connect(cluster, i) for i in range(nodes)], client_of(cluster.redis.port)
-        if nodes == 2:
-            reach_highest_level(clients)
-        rng = random.Random(nodes)
+def test_replies_and_values_are_those_of_redis():
+    with Cluster(2, redis=True) as cluster:
+        clients, theirs = [connect(cluster, i) for i in range(2)], client_of(cluster.redis.port)
+        rng = random.Random(2)
         for command in [["PFADD", "h", *DENSE]] + [random_change(rng) for _ in range(600)]:
             assert clients[0].execute_command(*command) == theirs.execute_command(*command), command
         agree(clients)
@@ -51,7 +42,6 @@ def test_logs_get_the_changes_only_and_bring_the_string_back():
     with Cluster(2, "--appendonly", "yes", memcached=True) as cluster:
         clients = [connect(cluster, i) for i in range(2)]
         connected(clients)
-        reach_highest_level(clients)
         writer = clients[0]
         value = random.Random(1).randbytes(300_000)
         writer.set("k", value, ex=9999)

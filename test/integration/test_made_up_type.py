@@ -161,7 +161,6 @@ def test_an_aof_with_its_commands_is_loaded(server):
 def test_it_is_renamed_and_migrates_to_another_group(server):
     a, b = ("{" + key_in(group, 2) + "}" for group in range(2))
     with grouped("ab", binary=server) as (cluster, clients):
-        until(lambda: all(c.info()["format_level"] >= 3 for c in clients))
         write_keys(clients[1], b)
         for key in KEYS:
             assert clients[0].rename(b + key, a + key)

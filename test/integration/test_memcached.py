@@ -196,7 +196,6 @@ def test_flags_versions_and_counts_are_replicated(pair):
 
 def test_a_chosen_cas_is_the_same_on_all_nodes(pair):
     a, b = map(Connection, pair.memcached)
-    until(lambda: all(client.info()["format_level"] == 3 for client in pair.clients))
     assert a.ask("ms k 1 E5\r\n1") == "HD"
     agree(pair.clients)
     pair.clients[0].execute_command("DEBUG", "GOSSIP", "PAUSE")

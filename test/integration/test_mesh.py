@@ -60,7 +60,6 @@ def test_nodes_find_their_group_through_another_and_an_address_changes_its_group
             c.start(i, "--join", f"127.0.0.1:{c.gossip[i - 2]}", *PATIENT)
         all_meet(c, "aabb")
         for i in range(4):
-            until(lambda i=i: client(c, i).info("replication")["format_level"] == 3)
             assert f"of group {'aabb'[i]} is" not in c.nodes[i].output()
             assert client(c, i).info("gossip")["gossip_frames_cluster"] == 0
         before = set(in_group(c, 0))

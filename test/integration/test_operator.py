@@ -66,7 +66,6 @@ def test_forgotten_nodes_stay_forgotten(cluster):
 @pytest.mark.long
 def test_forgotten_nodes_bring_the_writes_in_their_logs(cluster):
     a, b, c = cluster.clients
-    until(lambda: a.info("everything")["format_level"] >= 3)
     b.incr("visits", 5)
     c.set("old", 1)
     agree(cluster.clients)

@@ -15,6 +15,8 @@ from test_http import ONE_GROUP, Web, WebLeaf, get, metrics, with_ssd
 
 pytestmark = pytest.mark.long
 ALERTS = os.path.join(ROOT, "net", "frontend", "http", "alerts.yml")
+# These are named after their fields in INFO, with units that promtool refuses.
+REFUSED = {"anneal_arch_bits", "anneal_uptime_in_days", "anneal_tls_certificate_left_days", "anneal_instantaneous_ops_per_sec"}
 
 
 @pytest.fixture(scope="module")
@@ -34,6 +36,11 @@ def promtool(tmp_path_factory):
     return run
 
 
+def check_metrics(promtool, text):
+    lines = [line for line in text.splitlines(keepends=True) if REFUSED.isdisjoint(re.findall(r"^(?:# \w+ )?(\w+)", line))]
+    promtool("check", "metrics", text="".join(lines))
+
+
 def test_metrics_pass(promtool, tmp_path):
     with Web(2, "--appendonly", "yes", "--voter", "yes", "--voters", "2", *ONE_GROUP, *stores.on_directory(tmp_path),
              own=with_ssd(tmp_path)) as cluster:
@@ -42,18 +49,17 @@ def test_metrics_pass(promtool, tmp_path):
         clients[0].set("k", "v")
         with pytest.raises(redis.ResponseError):
             clients[0].lpop("k")
-        text, whole = (get(cluster.http[0], path)[2] for path in ("/metrics?names=plain", "/metrics"))
-    left_out = set(re.findall(r"# TYPE (\S+)", whole)) - set(re.findall(r"# TYPE (\S+)", text))
-    assert left_out == {"anneal_arch_bits", "anneal_uptime_in_days", "anneal_tls_certificate_left_days", "anneal_instantaneous_ops_per_sec"}
+        text = get(cluster.http[0], "/metrics")[2]
+    assert REFUSED <= set(re.findall(r"# TYPE (\S+)", text))
     for series in "anneal_peer_up{", "anneal_errors_total{", "anneal_command_seconds_bucket{", "anneal_object_store_behind_seconds ":
         assert "\n" + series in text
-    promtool("check", "metrics", text=text)
+    check_metrics(promtool, text)
 
 
 def test_the_metrics_of_a_leaf_pass_and_fire_no_alert(promtool, tmp_path):
     with Web(1) as cluster, WebLeaf(cluster.ports) as node:
         assert node.client.set("session:1", "anna", ex=600) and node.client.get("session:1")
-        promtool("check", "metrics", text=get(node.http, "/metrics?names=plain")[2])
+        check_metrics(promtool, get(node.http, "/metrics")[2])
         values = {**metrics(node.http)[1], ("anneal_upstream_silent_seconds", None): 0}  # a busy machine raises that one
     series = {name + '{job="anneal", instance="a"}': f"{value:f}x30" for (name, labels), value in values.items() if not labels}
     check_firing(promtool, tmp_path, ALERTS, series, {})

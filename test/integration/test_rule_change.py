@@ -293,6 +293,5 @@ def test_a_node_that_restarts_with_old_options_remembers_the_rule():
         assert clients[1].set("page", 1)
         cluster.start(0, "--decided-keys", "lock: job:")  # it stores no members, so it must meet the other node before a change
         settled(clients, 1)
-        assert [c.info()["format_level"] for c in clients] == [3, 3]
         decide(clients, "lock:", 0)
         assert retried(clients[1].get, "job:a") == "first"

@@ -4,7 +4,7 @@ import threading
 
 import pytest
 import redis
-from servers import NO_DISK, Cluster, until
+from servers import NO_DISK, Cluster, connected, until
 from slow_links import Links, spawn
 from stores import connect, flushed, on_directory, wipe
 from test_ssd import EDGE, LOG, MANY, MEMORY, OPTIONS, SOME, change, check, cool, nodes, number, pages, size_of, ssd, started, write
@@ -63,11 +63,11 @@ def test_the_files_are_read_if_the_index_does_not_serve(tmp_path, fault):
 def test_a_new_node_is_ready_only_when_it_can_replace_its_peer(tmp_path):
     links = Links(2)
     own = {i: [*ssd(tmp_path / str(i)), *EDGE, "--gossip-advertise", links.addresses[i]] for i in range(2)}
-    with Cluster(2, *OPTIONS, "--shards", "8", "--join", ",".join(links.addresses), own=own, awaits_level=False) as cluster:
+    with Cluster(2, *OPTIONS, "--shards", "8", "--join", ",".join(links.addresses), own=own) as cluster:
         for door, port in zip(links.doors, cluster.gossip):
             spawn(links.relay, door, port)
         old = connect(cluster, 0)
-        until(lambda: number(old, "format_level") == 3)
+        connected([old, connect(cluster, 1)])
         cluster.nodes[1].kill()
         wipe(cluster, 1)
         values = write(old, pages(MANY))

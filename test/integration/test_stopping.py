@@ -176,11 +176,9 @@ def test_a_member_that_is_down_is_not_waited_for_and_counts_with_what_it_had():
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("level", [1, 3])
-def test_a_rolling_restart_without_disks_logs_no_warning(level):
-    with Cluster(2, *NO_DISK, "--new-cluster-ms", "0", "--join-patience-ms", "60000") if level == 3 else first_level() as cluster:
+def test_a_rolling_restart_without_disks_logs_no_warning():
+    with Cluster(2, *NO_DISK, "--join-patience-ms", "60000") as cluster:
         clients = clients_of(cluster)
-        until(lambda: [client.info()["format_level"] for client in clients] == [level] * 2)
         for i in 0, 1:
             write(clients[i], 100)
             assert cluster.nodes[i].stop() == 0
@@ -189,13 +187,3 @@ def test_a_rolling_restart_without_disks_logs_no_warning(level):
             agree(clients)
         assert clients[0].dbsize() == 100
         assert [node.output() for node in cluster.nodes if " # " in node.output()] == []
-
-
-@contextlib.contextmanager
-def first_level():
-    """Two nodes that wait for an address of join, and so found no new cluster."""
-    with Cluster(2, *NO_DISK, "--join", "127.0.0.1:1") as cluster:
-        cluster.options = [*NO_DISK, "--join", f"127.0.0.1:1,127.0.0.1:{cluster.gossip[0]},127.0.0.1:{cluster.gossip[1]}"]
-        cluster.nodes[1].stop()
-        cluster.start(1)
-        yield cluster

@@ -71,7 +71,7 @@ def test_a_node_that_starts_alone_serves_merged_keys_without_it():
 
 
 def test_it_waits_until_the_others_have_a_group():
-    with Cluster(3, *DECIDED, own={0: DATA[2:], 1: DATA[2:], 2: ONLY}, awaits_level=False) as cluster:
+    with Cluster(3, *DECIDED, own={0: DATA[2:], 1: DATA[2:], 2: ONLY}, awaits_peers=False) as cluster:
         until(lambda: "all others need the option group" in cluster.nodes[2].output())
         a = client(cluster, 0)
         until(lambda: a.set("k", "v") and a.wait(1, 1000) == 1)
@@ -81,7 +81,6 @@ def test_it_waits_until_the_others_have_a_group():
             cluster.own[i] = DATA
             cluster.start(i, *PATIENT)
         clients = [client(cluster, i) for i in range(3)]
-        until(lambda: works(lambda: clients[0].execute_command("ANNEAL", "UPGRADE")))  # an address of join was silent at the first start
         await_voters(clients)
         until(lambda: works(lambda: clients[2].get("k")) == "v")
 

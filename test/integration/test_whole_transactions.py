@@ -116,5 +116,5 @@ def test_the_store_has_each_moving_job_once_after_any_segment(tmp_path, nodes):
     for segment in sorted(longest.iterdir(), reverse=True)[:4]:
         segment.unlink()
         shutil.rmtree(copy, ignore_errors=True)
-        with Cluster(1, "--object-store", f"file://{shutil.copytree(store, copy)}", awaits_level=False) as restored:
+        with Cluster(1, "--object-store", f"file://{shutil.copytree(store, copy)}") as restored:
             assert jobs_of(client(restored, 0)) == list(range(JOBS))

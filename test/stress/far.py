@@ -130,8 +130,7 @@ class Regions(contextlib.ExitStack):
         return False
 
     def has_met(self, i):
-        said = self.clients[i].info('replication')
-        return int(said['peers_up']) == len(self.clients) - 1 and said['format_level'] == said['format_level_highest']
+        return int(self.clients[i].info('replication')['peers_up']) == len(self.clients) - 1
 
     def meet(self):
         until(PATIENCE_S, lambda: all(self.is_ready(i) and self.has_met(i) for i in self.clients),

@@ -195,9 +195,8 @@ def harm_and_heal(cluster, args, rng, clients):
     cluster.began = time.monotonic()
     for node in cluster.nodes:
         node.start()
-    # Deletes win from level 3 on, and a cluster that is cut in its first moments stays below it until the cut heals.
-    until(HEAL_S, lambda: all(info(node)['format_level'] == info(node)['format_level_highest'] for node in cluster.nodes),
-          lambda: 'the cluster does not take its format level')
+    until(HEAL_S, lambda: all(int(info(node)['peers_up']) == len(cluster.nodes) - 1 for node in cluster.nodes),
+          lambda: 'the nodes do not meet')
     per_node = max(1, args.clients // len(cluster.nodes))
     clients += [Client(i, cluster.nodes[i % len(cluster.nodes)], args.seed, 8 if SLOW else 2) for i in range(per_node * len(cluster.nodes))]
     clients += [Witness(node) for node in cluster.nodes]

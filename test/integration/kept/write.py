@@ -47,7 +47,7 @@ def change(client, name):
 
 def main(target, founder=SERVER):
     """founder: the program that begins the cluster, and so chooses its format level. It writes no keys."""
-    with Cluster(2, "--shards", "4", "--appendonly", "yes", memcached=True, binary=founder, awaits_level=founder == SERVER) as cluster:
+    with Cluster(2, "--shards", "4", "--appendonly", "yes", memcached=True, binary=founder, awaits_peers=False) as cluster:
         connected([connect(cluster, 0), connect(cluster, 1)])
         cluster.binary = SERVER
         for node in cluster.nodes:

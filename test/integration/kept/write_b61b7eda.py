@@ -1,4 +1,5 @@
-"""Has written kept/b61b7eda and kept/b61b7eda-level-1. To see how, give it a folder that does not exist:
+"""Has written kept/b61b7eda and kept/b61b7eda-level-1. To see how, give it a folder that does not exist.
+Run it in a checkout of a7667c70, since later test helpers cannot start 0.1.0:
 
     sh test/deps/release.sh b61b7eda && sh test/deps/release.sh b70f733
     ANNEAL_SERVER=$PWD/build/releases/b61b7eda/anneal-server /usr/bin/python3 -B test/integration/kept/write_b61b7eda.py FOLDER
