@@ -6,25 +6,24 @@ import random
 import threading
 
 import redis
-from servers import agree, until
+from servers import until
 
 PAUSE_S = 0.02
 STEP = 5  # writes on each node between two changes of the cluster
 
 
 class Load:
-    """Needs only what b70f733 has."""
+    """Writes to each of the ports, and to all groups. It needs only format level 1."""
 
     login = {}
 
-    def __init__(self, cluster):
-        self.cluster, self.ends = cluster, threading.Event()
-        self.acknowledged = [[] for _ in cluster.ports]
-        self.locks = [threading.Lock() for _ in cluster.ports]
+    def __init__(self, ports):
+        self.ports, self.ends = list(ports), threading.Event()
+        self.acknowledged = [[] for _ in ports]
 
     def __enter__(self):
-        self.pool = concurrent.futures.ThreadPoolExecutor(len(self.locks))
-        self.writers = [self.pool.submit(self.run, i) for i in range(len(self.locks))]
+        self.pool = concurrent.futures.ThreadPoolExecutor(len(self.ports))
+        self.writers = [self.pool.submit(self.run, i) for i in range(len(self.ports))]
         return self
 
     def __exit__(self, *_):
@@ -34,9 +33,9 @@ class Load:
             writer.result()
 
     def run(self, i):
-        client = redis.Redis("127.0.0.1", self.cluster.ports[i], socket_timeout=120, **self.login)
+        client = redis.Redis("127.0.0.1", self.ports[i], socket_timeout=120, **self.login)
         for n in itertools.count():
-            with self.locks[i], contextlib.suppress(redis.ConnectionError, redis.ResponseError):
+            with contextlib.suppress(redis.ConnectionError, redis.ResponseError):
                 name = b"%d:%d" % (i, n)
                 self.write(client, i, name)
                 self.acknowledged[i].append(name)
@@ -56,26 +55,26 @@ class Load:
         goals = [len(names) + STEP for names in self.acknowledged]
         until(lambda: all(len(names) >= goal for names, goal in zip(self.acknowledged, goals)))
 
-    @contextlib.contextmanager
-    def drained(self, i):
-        """Node i gets no writes in this block, and its peers have all earlier ones."""
-        with self.locks[i]:
-            with contextlib.ExitStack() as others:
-                for lock in self.locks[:i] + self.locks[i + 1:]:
-                    others.enter_context(lock)
-                agree(self.cluster.clients())
-            yield
+    @staticmethod
+    def tag_of(name):
+        return "{%c}" % name[-1]
+
+    def by_tag(self):
+        return [(tag, list(names)) for tag, names in itertools.groupby(sorted(self.written, key=self.tag_of), self.tag_of)]
 
     def write(self, client, i, name):
-        writes = client.pipeline().set(name, name, ex=3600).sadd("set", name).rpush(f"list:{i}", name)
-        writes.incr("count").expire("count", 3600).execute()
+        tag = self.tag_of(name)
+        client.set(name, name, ex=3600)
+        client.pipeline().sadd(tag + "set", name).rpush(tag + "list", name).incr(tag + "count").expire(tag + "count", 3600).execute()
 
     def check(self, client):
         names = self.written
         assert client.mget(names) == names
-        assert client.smembers("set") >= set(names)
-        assert {item for i in range(len(self.locks)) for item in client.lrange(f"list:{i}", 0, -1)} >= set(names)
-        assert int(client.get("count")) == client.scard("set")
+        for tag, tagged in self.by_tag():
+            members = client.smembers(tag + "set")
+            assert members >= set(tagged)
+            assert sorted(client.lrange(tag + "list", 0, -1)) == sorted(members)
+            assert int(client.get(tag + "count")) == len(members)
         assert client.ttl(names[0]) > 0 and client.ttl(names[-1]) > 0
 
 
@@ -84,9 +83,9 @@ class PageLoad(Load):
 
     WRITES_MAX = 3 * STEP  # on each node after goes_on. Else slow restarts would bring more data, and so get slower
 
-    def __init__(self, cluster):
-        super().__init__(cluster)
-        self.limits = [0] * len(cluster.ports)
+    def __init__(self, ports):
+        super().__init__(ports)
+        self.limits = [0] * len(ports)
 
     def goes_on(self):
         self.limits = [len(names) + self.WRITES_MAX for names in self.acknowledged]
@@ -113,15 +112,11 @@ class PageLoad(Load):
         assert client.exists(*(b"deleted:" + name for name in self.written)) == 0
 
 
-class Level2Load(Load):
+class FeatureLoad(Load):
     """Logs in as a user, and writes to all groups and to decided keys (q:). Its strings are long enough to move to an SSD."""
 
     login = {"username": "app", "password": "secret"}
     FAR_MS = 9000000000000
-
-    @staticmethod
-    def tag_of(name):
-        return "{%c}" % name[-1]
 
     def write(self, client, i, name):
         tag = self.tag_of(name)
@@ -136,8 +131,7 @@ class Level2Load(Load):
         assert client.mget(names) == [name * 100 for name in names]
         assert client.execute_command("PEXPIRETIME", names[0]) == self.FAR_MS
         assert client.exists(*(b"deleted:" + name for name in names)) == 0
-        for tag in sorted(set(map(self.tag_of, names))):
-            fields = [name for name in names if self.tag_of(name) == tag]
+        for tag, fields in self.by_tag():
             assert client.hmget(tag + "hash", fields) == fields
             assert set(client.execute_command("HPEXPIRETIME", tag + "hash", "FIELDS", len(fields), *fields)) == {self.FAR_MS}
             assert int(client.get(tag + "count")) == client.hlen(tag + "hash")

@@ -1,4 +1,5 @@
-"""Today's program has every name that programs and scripts may have used with f74675ce or a later release."""
+"""Today's program has every name that the manual of the last release shows, since programs and scripts may use it."""
+import functools
 import re
 import subprocess
 
@@ -7,7 +8,7 @@ import pytest
 import redis
 import voters
 from leaves import Leaf
-from nodes import LAST, Nodes, each_release, inspector_of, page_at, release
+from nodes import LAST, Nodes, inspector_of, page_at
 from servers import ROOT, SERVER, agree, connected, free_port, until
 from stores import on_directory
 
@@ -68,7 +69,7 @@ def served_by(server, folder):
                 "INFO": info_fields(client), "metrics": metrics(pages["/metrics"])}
 
 
-def served_at_level_3(server):
+def served_with_leaves_and_regions(server):
     """The names of a leaf, of a member with a leaf and another region, and of the backup tool."""
     http_port = free_port()
     with Nodes(server, 2, own={0: ["--region", "east"], 1: ["--region", "west"]}) as cluster:
@@ -85,30 +86,38 @@ def served_at_level_3(server):
                     "flags of a backup": flags(server, "--backup"), **rows}
 
 
+@functools.cache
+def manual():
+    return printed("git", "grep", "-hI", "", LAST, "--", "README.md", "net/docs").lower()
+
+
+def is_shown(name):
+    """A pair such as (metric, label) counts by its first part, and a subcommand or the field of a line by its last word."""
+    name = name[0] if isinstance(name, tuple) else name
+    word = re.split(r"[|.]", name.decode() if isinstance(name, bytes) else name)[-1].lower()
+    return re.sub(r"^(--|anneal_)|(_total|_bucket|_sum|_count|\d+)$", "", word) in manual()
+
+
 def check(then, now):
+    then = {kind: set(filter(is_shown, names)) for kind, names in then.items()}
     assert all(then.values())
     assert {kind: names - now[kind] for kind, names in then.items() if names - now[kind]} == {}
 
 
-@each_release
-def test_flags_keywords_and_units_stay(commit):
-    check(declared_by(release(commit)), declared_by(SERVER))
+def test_flags_keywords_and_units_stay(old):
+    check(declared_by(old), declared_by(SERVER))
 
 
-@each_release
-def test_commands_options_info_fields_metrics_and_routes_stay(commit, tmp_path_factory):
-    check(served_by(release(commit), tmp_path_factory.mktemp("then")), served_by(SERVER, tmp_path_factory.mktemp("now")))
+def test_commands_options_info_fields_metrics_and_routes_stay(old, tmp_path_factory):
+    check(served_by(old, tmp_path_factory.mktemp("then")), served_by(SERVER, tmp_path_factory.mktemp("now")))
 
 
-def test_the_names_of_leaves_regions_and_backups_stay():
-    check(served_at_level_3(release(LAST)), served_at_level_3(SERVER))
+def test_the_names_of_leaves_regions_and_backups_stay(old):
+    check(served_with_leaves_and_regions(old), served_with_leaves_and_regions(SERVER))
 
 
-@each_release
-def test_make_targets_stay(commit):
-    def targets(makefile, pattern):
-        return {"targets": {name for names in re.findall(pattern, makefile, re.M) for name in names.split()}}
-
-    listed = printed("make", "-s", "-C", ROOT, "help-all")
-    makefiles = printed("git", "grep", "-h", "##", commit, "--", "Makefile", "*.mk")
-    check(targets(makefiles, r"^([a-z0-9 -]+):.*##"), targets(listed, r"^  ([a-z0-9-]+) "))
+def test_make_targets_stay():
+    shown = set(re.findall(r"(?:`|^ *(?:\$ )?(?:sudo )?)make ([a-z][a-z0-9-]*)", manual(), re.M))
+    rules = printed("git", "grep", "-hE", "^[a-z0-9 -]+:", "--", "Makefile", "*.mk")
+    targets = {name for rule in rules.splitlines() for name in rule.partition(":")[0].split()}
+    assert "run" in shown and shown - targets == set()

@@ -1,18 +1,11 @@
-"""A leaf of an earlier release on a member of today's program, and the other way round."""
+"""A leaf of the last release on a member of today's program, and the other way round."""
 import groups
 import pytest
-import redis
 from leaves import Leaf, Wire
-from nodes import FIRST_AT_LEVEL_3, LAST, Mixed, release, with_release
+from nodes import TWO_GROUPS, Mixed
 from servers import SERVER, agree, connected, until
 from stores import client_of, contents, fill
 from test_leaf_forward import LASTING, OK, Client
-from test_third_level import TWO_GROUPS
-
-
-@pytest.fixture(params=[with_release(FIRST_AT_LEVEL_3), LAST])
-def old(request):
-    return release(request.param)
 
 
 @pytest.fixture(params=["old leaf", "new leaf"])
@@ -88,11 +81,3 @@ def test_a_leaf_keeps_its_copies_and_logouts_on_an_upstream_of_the_other_release
                 assert c.mget("same", session) == [b"%d" % i, None]
                 members[i].execute_command("DEBUG", "GOSSIP", "RESUME")
                 agree(members)
-
-
-@pytest.mark.older
-def test_an_old_upstream_refuses_anneal_key_and_the_link_stays():
-    with Mixed([release("ce438d6e")]) as cluster, Leaf(cluster.ports) as leaf:
-        with pytest.raises(redis.ResponseError, match="upgrade it"):
-            leaf.client.execute_command("ANNEAL", "KEY", "k")
-        assert leaf.client.set("k", 1)

@@ -1,11 +1,11 @@
-"""PUBLISH between a node of the last release and today's, which may differ in what they do about lost messages."""
-from nodes import LAST, Mixed, release
+"""PUBLISH between a node of the last release and today's, also after messages were lost."""
+from nodes import Mixed
 from servers import SERVER, connected, until
 from test_lost_messages import Subscriber, cut_off, publish_in_vain
 
 
-def test_messages_pass_both_ways_and_go_on_after_a_break() -> None:
-    with Mixed([SERVER, release(LAST)]) as cluster:
+def test_messages_pass_both_ways_and_go_on_after_a_break(old: str) -> None:
+    with Mixed([SERVER, old]) as cluster:
         clients = cluster.clients()
         connected(clients)
         for writer, reader in (0, 1), (1, 0):

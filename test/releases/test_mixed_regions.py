@@ -2,7 +2,7 @@
 import itertools
 
 import pytest
-from nodes import LAST, LEVELS, Mixed, level, release
+from nodes import Mixed
 from servers import SERVER, agree, connected, until
 
 REGIONS = {i: ["--region", region] for i, region in enumerate(["east", "east", "west", "west"])}
@@ -12,12 +12,11 @@ VALUES = [b"x" * size for size in (10, 2000, 20000)]
 
 
 @pytest.fixture(params=["old old new new", "old new old new"])
-def clients(request):
-    binaries = [SERVER if age == "new" else release(LAST if age == "old" else age) for age in request.param.split()]
+def clients(request, old):
+    binaries = [SERVER if age == "new" else old for age in request.param.split()]
     with Mixed(binaries, *OPTIONS, own=REGIONS) as cluster:
         clients = cluster.clients()
         connected(clients)
-        until(lambda: set(map(level, clients)) == {LEVELS[LAST]})
         yield clients
         agree(clients)
         assert [count(client, "audit_mismatches") + count(client, "messages_malformed") for client in clients] == [0] * 4
@@ -77,13 +76,10 @@ def test_wait_and_tokens_cover_the_nodes_of_both_releases(clients):
         agree(clients)
 
 
-@pytest.mark.parametrize("clients, exists", [
-    ("old new old new", b"on 4 of 4 nodes."),
-    pytest.param("ce438d6e new ce438d6e new", b"on 2 of 2 nodes. Nodes without an answer: 2.", marks=pytest.mark.older),
-], indirect=["clients"])
-def test_anneal_key_counts_the_nodes_that_know_it_and_no_option_seems_to_differ(clients, exists):
+@pytest.mark.parametrize("clients", ["old new old new"], indirect=True)
+def test_anneal_key_counts_the_nodes_of_both_releases_and_no_option_seems_to_differ(clients):
     new = clients[-1]
     assert clients[0].set("cart", 1)
-    until(lambda: new.execute_command("ANNEAL", "KEY", "cart")[0] == b"The key exists " + exists)
+    until(lambda: new.execute_command("ANNEAL", "KEY", "cart")[0] == b"The key exists on 4 of 4 nodes.")
     assert new.delete("cart") and b"(del, by the user default)" in new.execute_command("ANNEAL", "KEY", "cart")[0]
     assert [client.info("replication")["peers_differing"] for client in clients] == [0] * 4

@@ -3,13 +3,13 @@ import os
 import signal
 
 import redis
-from nodes import Nodes, release
+from nodes import Nodes
 from servers import SERVER, agree, connected, until
 
 OLD, NEW = "0" * 64, "ab" * 32
 
 
-def test_a_cluster_gets_a_log_and_a_key_while_it_serves(tmp_path):
+def test_a_cluster_gets_a_log_and_a_key_while_it_serves(old, tmp_path):
     def clients():
         return [redis.Redis("127.0.0.1", port, password="secret") for port in cluster.ports]
 
@@ -30,7 +30,7 @@ def test_a_cluster_gets_a_log_and_a_key_while_it_serves(tmp_path):
 
     key, written = tmp_path / "cluster.key", []
     key.write_text(f"{OLD}\n{NEW}")
-    with Nodes(release("b61b7eda"), 3, "--requirepass", "secret") as cluster:
+    with Nodes(old, 3, "--requirepass", "secret") as cluster:
         write_on_each_node()
         for i in range(3):
             cluster.replace(i, SERVER, "--cluster-key-file", str(key))

@@ -1,28 +1,25 @@
-"""A cluster of a release, with voters and users, goes to today's program node by node under load, and back.
-
-If its format level can rise, it goes forth again and is upgraded."""
+"""A cluster of the last release, with voters and users, goes to today's program node by node under load, and back."""
 import subprocess
 
 import groups
 import pytest
 import voters
-from loads import Level2Load
-from nodes import LEVELS, Nodes, each_release, inspector_of, is_upgraded, level, release, upgrade, with_release
+from loads import FeatureLoad
+from nodes import Nodes, inspector_of
 from servers import NO_DISK, SERVER, agree, connected, until
 from stores import checkpointed, flushed, on_directory, wipe
 
-CLUSTERS = [(commit, "log store ssd groups") for commit in LEVELS] + [("f74675ce", "log ssd"), ("f74675ce", "")]
 VOTERS = 3
 OPTIONS = ["--acl-replicate", "yes", *voters.RULE, *voters.PATIENT, "--threads", "2",
            "--evicted-reads-ms", "60000", "--evicted-writes-ms", "60000", "--shutdown-timeout", "60"]
 
 
 class Rolling(Nodes):
-    def __init__(self, commit, features, folder):
-        self.features, self.users, self.level = features, ["default"], LEVELS[commit]
+    def __init__(self, old, features, folder):
+        self.features, self.users = features, ["default"]
         self.names = list("aabb" if "groups" in features else "aaa")
         own = {i: self.options_of(i, folder) for i in range(len(self.names))}
-        super().__init__(release(commit), len(own), *OPTIONS, own=own)
+        super().__init__(old, len(own), *OPTIONS, own=own)
 
     def options_of(self, i, folder):
         options = {"log": ["--appendonly", "yes"],
@@ -80,10 +77,7 @@ class Rolling(Nodes):
                 until(lambda: self.clients()[i].info("ssd")["ssd_found_keys"])
             if moves and i == 1:  # the two groups run different programs now
                 self.move_slots()
-                if not is_upgraded(self.clients()[0]):
-                    until(lambda: "runs an older release" in upgrade(self.clients()[0]))
         load.goes_on()
-        assert {level(client) for client in self.clients()} == {self.level}
 
     def check(self, load):
         for members in self.by_group():
@@ -95,34 +89,24 @@ class Rolling(Nodes):
             assert (info["gossip_audit_mismatches"], info.get("ssd_damaged", 0)) == (0, 0)
 
 
-@pytest.mark.parametrize("commit, features", [with_release(*cluster) for cluster in CLUSTERS], ids=lambda word: word or "memory")
-def test_no_write_is_lost_on_the_way_forth_and_back_and_in_the_upgrade(commit, features, tmp_path):
-    old = release(commit)
-    with Rolling(commit, features.split(), tmp_path) as cluster:
+@pytest.mark.parametrize("features", ["log store ssd groups", ""], ids=lambda words: words or "memory")
+def test_no_write_is_lost_on_the_way_forth_and_back(old, features, tmp_path):
+    with Rolling(old, features.split(), tmp_path) as cluster:
         cluster.settle()
         cluster.add_user(0, "app")
-        with Level2Load(cluster) as load:
+        with FeatureLoad(cluster.ports) as load:
             cluster.roll(SERVER, load, moves="groups" in features)
-            can_rise = not is_upgraded(cluster.clients()[0])
             cluster.roll(old, load)
-            if can_rise:
-                cluster.roll(SERVER, load)
-                clients = cluster.clients()
-                until(lambda: upgrade(clients[0]) is None)  # other groups follow
-                until(lambda: all(map(is_upgraded, clients)))
-                load.goes_on()
         cluster.check(load)
 
 
 @pytest.mark.parametrize("features", ["log ssd", "store"])
-@each_release
-def test_a_release_starts_from_the_files_of_todays_program_alone(commit, features, tmp_path):
+def test_the_last_release_starts_from_the_files_of_todays_program_alone(old, features, tmp_path):
     """All nodes stop, so no peer can make up for what the release cannot read."""
-    old = release(commit)
-    with Rolling(commit, features.split(), tmp_path) as cluster:
+    with Rolling(old, features.split(), tmp_path) as cluster:
         cluster.settle()
         cluster.add_user(0, "app")
-        with Level2Load(cluster) as load:
+        with FeatureLoad(cluster.ports) as load:
             cluster.roll(SERVER, load)
             clients = cluster.clients()
             for i in range(len(clients)):

@@ -1,15 +1,13 @@
-"""A forced recovery among voters of two releases, which mark it in different ways."""
+"""A forced recovery among voters of two releases."""
 import pytest
-from nodes import FIRST_AT_LEVEL_3, Mixed, release
+from nodes import Mixed
 from servers import SERVER, until
 from voters import PATIENT, RULE, client, retried, settled, status
 
-pytestmark = pytest.mark.older
 
-
-@pytest.mark.parametrize("left", [0, 1], ids=["today's", FIRST_AT_LEVEL_3])
-def test_a_voter_follows_the_recovery_of_the_other_release(left):
-    binaries, away = [SERVER, release(FIRST_AT_LEVEL_3)], 1 - left
+@pytest.mark.parametrize("left", [0, 1], ids=["today's", "0.5.0"])
+def test_a_voter_follows_the_recovery_of_the_other_release(old, left):
+    binaries, away = [SERVER, old], 1 - left
     with Mixed(binaries, "--voter", "yes", "--voters", "2", *RULE, *PATIENT) as cluster:
         nodes = [client(cluster, i) for i in range(2)]
         settled(nodes, 2)

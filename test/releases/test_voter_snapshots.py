@@ -1,19 +1,18 @@
-"""Voters of a release and of today read each other's snapshots: from a leader, from their file and from the store."""
+"""Voters of the last release and of today read each other's snapshots: from a leader, from their file and from the store."""
 
 import os
 import shutil
 
 import pytest
-from nodes import LEVELS, Nodes, level, release, with_release
+from nodes import Nodes
 from servers import SERVER, until
 from stores import connect
 from test_decided_stored import in_store
 from voters import PATIENT, node_of, retried, settled
 
 
-@pytest.mark.parametrize("commit, writer", [*(with_release(commit, "today's") for commit in LEVELS), with_release("f74675ce", "earlier")])
-def test_the_other_release_reads_a_large_snapshot(commit, writer, tmp_path):
-    old = release(commit)
+@pytest.mark.parametrize("writer", ["today's", "0.5.0"])
+def test_the_other_release_reads_a_large_snapshot(old, writer, tmp_path):
     first, second = (SERVER, old) if writer == "today's" else (old, SERVER)
     options = "--voters", "1", "--decided-keys", "q:", *PATIENT, *in_store(tmp_path)
     with Nodes(old, 2, *options, own={0: ["--voter", "yes"]}) as cluster:
@@ -28,7 +27,6 @@ def test_the_other_release_reads_a_large_snapshot(commit, writer, tmp_path):
 
         def check(i):
             settled([connect(cluster, i)], 1)
-            assert level(connect(cluster, i)) == LEVELS[commit]
             assert connect(cluster, i).mget(values) == list(values.values())
 
         retried(c.execute_command, "ANNEAL", "VOTER", "REPLACE", *map(node_of, cluster.clients()))
