@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass, field
 from typing import Any
 
-from nodes import Broken, Connection, until
+from nodes import Broken, Connection, info, until
 
 EVERY_S = 0.1
 CHANNEL = 'chat'
@@ -38,13 +38,16 @@ class Subscription:
 
 class Chat:
     def __init__(self, life: Any) -> None:
-        self.life, self.numbers = life, itertools.count()
+        self.life, self.numbers, self.has_begun = life, itertools.count(), False
         self.sent: dict[str, list[tuple[int, float]]] = {}
         self.subscriptions: list[Subscription] = []
         self.listening: dict[Any, Subscription] = {}
 
     def begin(self) -> None:
-        self.life.schedule.on_each_node(EVERY_S, self.publish)
+        """The promise holds once all nodes run a release that makes it."""
+        if not self.has_begun and all('pubsub_subscribers_closed' in info(node) for node in self.life.nodes):
+            self.has_begun = True
+            self.life.schedule.on_each_node(EVERY_S, self.publish)
 
     def publish(self, client: Any) -> None:
         if client.start not in self.listening or not self.listening[client.start].is_open:
@@ -77,5 +80,5 @@ class Chat:
             return [fault for one in self.subscriptions for fault in one.faults(self.sent, running)]
 
         until(self.life.patience_s, lambda: not faults(), lambda: '; '.join(faults()[:3]))
-        if not any(len(one.heard) > 1 for one in self.subscriptions):
+        if self.has_begun and not any(len(one.heard) > 1 for one in self.subscriptions):
             raise RuntimeError('no subscriber has got a message from another node')

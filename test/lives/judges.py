@@ -81,7 +81,7 @@ def untried(history, verdict):
     later = apps.WITH_SSDS + apps.WITH_GROUPS + apps.WITH_SPLITS + (() if limits else apps.WITH_ROOMY_SSDS)
     begun = tuple(app for app in later if app.prefix in prefixes)
     working = apps.ALWAYS + apps.WITH_LIMITS * bool(limits) + begun + apps.WITH_VOTERS * bool(history.voters)
-    working += apps.WITH_LRU * ('visitor' in prefixes)
+    working += apps.WITH_LRU * ('visitor' in prefixes) + apps.WITHOUT_UPGRADE * ('bucket' in prefixes)
     working += apps.WITH_LINKS * ('article' in prefixes) + apps.WITH_LEAVES * ('price' in prefixes)
     due = [promise for app in working for promise in app.promised(limits)]
     missing = [promise for promise in due if not verdict.tried[promise]]

@@ -290,6 +290,8 @@ class Life:
             self.begin_applications([Ballast])
         if plan.voters:
             self.use_voters()
+        if plan.runs_this_build and not plan.upgrade:
+            self.begin_applications(apps.WITHOUT_UPGRADE)
         if plan.has_groups:
             self.begin_applications(apps.WITH_GROUPS + apps.WITH_SPLITS * plan.splits_transactions)
 
@@ -433,6 +435,7 @@ class Life:
         if self.seats:
             self.seats.fill()
         self.banners.judge()
+        self.chat.begin()
         self.send_users_to(self.nodes)
         self.read_everywhere([key for app in self.applications.values() for key in app.watched()])
 

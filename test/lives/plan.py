@@ -30,6 +30,7 @@ class Plan:
         `has_network`: nodes have networks of their own, and are not on loopback.
         `memory`: one of MEMORIES, the size of full nodes; None draws it."""
         self.seed, self.always_backs_up = seed, always_backs_up
+        self.runs_this_build = may_upgrade  # after its upgrade, if it has one
         self.upgrade = self.draw('upgrade', False, False, False, True) and may_upgrade
         self.has_groups = self.draw('groups', False, False, True) if groups is None else groups
         may_found = self.has_groups and (not self.upgrade or self.draw('upgrade of groups', False, True, True))

@@ -24,7 +24,7 @@ from apps.tiers import Tiers
 from apps.uploads import Uploads
 from apps.visitors import Visitors
 
-ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets, Races, Devices, LargeRenames, Buckets)
+ALWAYS = (Sessions, Limiters, Pages, Settings, Uploads, Ledger, Journals, Baskets, Races, Devices, LargeRenames)
 WITH_LIMITS = (Ballast, Favourites, Records)
 WITH_LRU = (Visitors,)  # with an -lru policy, on nodes of ordinary size
 WITH_VOTERS = (Jobs, Locks)  # they have clients of their own, since these may wait for a leader
@@ -34,4 +34,6 @@ WITH_LINKS = (Articles,)  # it has clients of its own, since its reads may wait 
 WITH_GROUPS = (Logins,)
 WITH_SPLITS = (Feeds,)  # with groups, if nodes have split-transactions
 WITH_LEAVES = (Prices,)
-ALL = ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS + WITH_LEAVES + WITH_LRU
+WITHOUT_UPGRADE = (Buckets,)  # 0.5.0 does not keep its promise
+ALL = (ALWAYS + WITH_LINKS + WITH_LIMITS + WITH_VOTERS + WITH_SSDS + WITH_ROOMY_SSDS + WITH_GROUPS + WITH_SPLITS + WITH_LEAVES +
+       WITH_LRU + WITHOUT_UPGRADE)

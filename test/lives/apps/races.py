@@ -55,7 +55,7 @@ class Races(Application):
                            lambda *replies: seen(*replies[:2]))
 
     def fill(self, home):
-        self.keys = [f'race:{story}:{self.rng.getrandbits(32)}' for story in STORIES for _ in range(EACH)]
+        self.keys = [f'race:{story}:{self.rng.getrandbits(32)}' for story in STORIES for _ in range(EACH) if self.plan.runs_this_build]
         self.act(home, 'fill')
 
     @staticmethod
