@@ -40,6 +40,12 @@ def check(load, *members):
         assert client.info("replication")["format_level"] == 3
 
 
+def await_rule(clients):
+    """Voters from level 1 have to move the keys that their first rule names."""
+    voters.settled(clients, 3)
+    until(lambda: all(voters.status(client)["decided_rule"] == "settled" for client in clients))
+
+
 def serve(cluster, names):
     """Returns a client of each node."""
     clients = [groups.client(cluster, i) for i in range(len(names))]
@@ -86,9 +92,9 @@ def test_keys_of_level_1_become_decided_with_the_first_new_voter(old):
                 clients = cluster.clients()
                 for client in clients:
                     client.config_set("decided-timeout-ms", 60000)
-                voters.settled(clients, 3)
-                assert voters.retried(clients[i - 1].lpop, "q:first") == b"%d" % i
-                tickets += [voters.retried(client.incr, "q:tickets") for client in clients]
+                await_rule(clients)
+                assert clients[i - 1].lpop("q:first") == b"%d" % i
+                tickets += [client.incr("q:tickets") for client in clients]
         assert tickets == list(range(1, 10))
         check(load, clients)
 
@@ -104,17 +110,14 @@ def test_voters_get_their_first_group_with_the_upgrade_and_share_their_keys(old,
             for i in range(3):
                 own[i] += ["--group", "a"]
                 replace(cluster, i, SERVER, load)
-                voters.settled(cluster.clients(), 3)
-                if level == 3:
-                    tickets += [client.incr("q:tickets") for client in cluster.clients()]
-            # Voters from level 1 take their first rule only now that all nodes have a group.
-            tickets += [voters.retried(client.incr, "q:tickets") for client in cluster.clients()]
+                await_rule(cluster.clients())
+                tickets += [client.incr("q:tickets") for client in cluster.clients()]
             cluster.add(SERVER, "--group", "b", "--decided-keys", "q:", *voters.PATIENT)
             clients = serve(cluster, "aaab")
             assert groups.plan(clients[3], "REBALANCE") == groups.SLOTS // 2
             groups.settle(clients)
             load.goes_on()
-        assert [*tickets, clients[3].incr("q:tickets")] == list(range(1, len(tickets) + 2))
+        assert [*tickets, clients[3].incr("q:tickets")] == list(range(1, 11))
         check(load, cluster.clients()[:3], cluster.clients()[3:])
         assert clients[3].info("keyspace")["db0"]["keys"] > 0
 
