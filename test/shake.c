@@ -1,7 +1,7 @@
 /* Makes threads pause at random, for up to 3 ms: around locks, writes and the start of threads. A busy machine does that, too, but seldom. So a race
  * that is lost once in a month is lost within seconds. The thread sanitizer does not see these races, since each access has its lock.
  *
- *     make shake                                             the tests that have threads
+ *     make test-races                                        the tests that have threads
  *     LD_PRELOAD=build/test/shake.so build/anneal-server     any program
  *
  * A thread pauses for at most half of the time. Programs without threads, and Python, which runs the tests, are left alone. */

@@ -1,16 +1,9 @@
-/* Bytes that a key with an expiry asks for, averaged over names of 8 to 39 bytes and values of 1 to 97. The log is not counted.
- *
- * It also builds in the tree of b70f733, which has no shard_set_until. */
+/* Bytes that a key with an expiry asks for, averaged over names of 8 to 39 bytes and values of 1 to 97. The log is not counted. */
 #include <stdio.h>
 
 #include "lattice/cache/state.h"
 #include "lattice/shard.h"
 #include "test/bench/keys.h"
-
-#if !__has_include("lattice/values/format.h")
-#define shard_set_until(shard, ref, value, at_ms, now_ms)                                                                                  \
-    (shard_set(shard, ref, value, false, now_ms), shard_expire(shard, ref, at_ms, now_ms))
-#endif
 
 enum { KEYS = 200000, KEYS_A_MS = 100, HOUR_MS = 3600000 };
 #define START_MS INT64_C(1800000000000)

@@ -9,7 +9,7 @@ import pytest
 import bare
 
 pytestmark = pytest.mark.skipif(os.getuid() != 0, reason="debootstrap and chroot need root")
-MB_MAX = 253
+MB_MAX = 310  # Debian 12 takes 266, and Debian 13 takes 302
 
 
 def is_free(port):

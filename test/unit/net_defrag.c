@@ -58,7 +58,6 @@ static void all_forms_move_also_with_concurrent_writes(void **state) {
     (void)state;
     struct home *a = open_home(1, ""), *b = open_home(2, "");
     talk_ms(1000);
-    ask(a, "ANNEAL UPGRADE");
     talk_ms(1000);
     assert_null(strstr(ask(a, "%s%s", WRITES, MORE), "-ERR"));
     check_moves(a, 1);

@@ -680,7 +680,7 @@ static void a_link_may_be_hung_up_and_dialled_under_traffic(void **state) {
     peers_close(a), peers_close(b);
 }
 
-/* Only `make shake` makes this likely to hit a bad moment. */
+/* Only `make test-races` makes this likely to hit a bad moment. */
 static void a_link_may_be_hung_up_while_it_dials(void **state) {
     (void)state;
     struct peers *a = open_with(small()), *b = open_with(small());

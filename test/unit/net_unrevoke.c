@@ -19,7 +19,6 @@ static void open_all(const char *first, const char *others) {
     for (struct home *h = a; h <= c; h++)
         ask(h, "ACL SETUSER shop on >p ~* +@all -@dangerous\nACL SETUSER blog on >p ~* +@all\nACL SETUSER half on >p ~x* +@all");
     talk_ms(3000);
-    says(a, "ANNEAL UPGRADE", DONE);
     talk_ms(2000);
 }
 
