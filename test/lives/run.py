@@ -29,7 +29,7 @@ def parse():
     p.add_argument('--first', type=int, default=random.SystemRandom().randrange(1 << 30), help='the first seed; a new one if not given')
     p.add_argument('--jobs', type=int, default=(3 * os.cpu_count() + 1) // 2, help='lives side by side (%(default)s)')
     other = p.add_mutually_exclusive_group()
-    other.add_argument('--release', help='build 0.5.0 or a later commit, and run all nodes with it; no upgrades')
+    other.add_argument('--release', help='build this commit, of 0.5.0 or later, and run all nodes with it; no upgrades')
     other.add_argument('--binary', metavar='PATH', help='run all nodes with this program; no upgrades')
     p.add_argument('--groups', choices=('yes', 'no'), help='all lives have groups, or none; one in three if not given')
     p.add_argument('--ssd', choices=('yes', 'no'), help='all lives have nodes with an SSD, or none; one in three if not given')

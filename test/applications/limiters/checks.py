@@ -1,4 +1,5 @@
-"""Checks the manual's claims by counting calls in a window that does not end. Also measures its figures, which are printed and not judged."""
+"""Checks the manual's claims by counting calls in a window that does not end. Also measures its figures, which are
+printed and not judged."""
 import collections
 import random
 import statistics
