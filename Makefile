@@ -123,8 +123,9 @@ help-all: ## list all targets in groups, with their variables
 programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the tuned server and the inspector, and install no packages (the default); NNG=prefix
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
-provide = mkdir -p build && sh net/package/deps/packages.sh $(SERVER_PACKAGES) $(1) && sh net/package/deps/nng.sh $(NNG) && \
-    { $(call is_recent,$(CC)) || sh net/package/deps/gcc.sh $(OWN_GCC); } && sh net/package/deps/parsers.sh $(HEADERS) && rm -f build/apt-cache.bin
+provide = mkdir -p build && sh net/package/deps/packages.sh $(SERVER_PACKAGES) $(1) && \
+    { $(call is_recent,$(CC)) || sh net/package/deps/gcc.sh $(OWN_GCC); } && \
+    { sh net/package/deps/nng.sh $(NNG) & sh net/package/deps/parsers.sh $(HEADERS); failed=$$?; wait $$! && [ $$failed = 0 ]; } && rm -f build/apt-cache.bin
 
 program-deps: # only what the server and the inspector need, and MORE_PACKAGES
 	@$(call provide,$(MORE_PACKAGES))

@@ -11,7 +11,7 @@ keys=/usr/share/keyrings/debian-archive-keyring.gpg
 [ -f "$prefix/done" ] && exit 0
 redis-server --version | grep -q ' v=7\.0\.' && exit 0
 sh "$deps/packages.sh" python3-async-timeout python3-deprecated python3-packaging
-[ -n "$(debian_mirror)" ] || as_root apt-get update -qq
+[ -n "$(debian_mirror)" ] || update_lists
 mirror=$(debian_mirror)
 [ -n "$mirror" ] || { echo "apt knows no Debian mirror: tests that compare with Redis 7.0 will fail" >&2; exit 0; }
 

@@ -22,6 +22,9 @@ as_root() {
     fi
 }
 
+# Scripts run side by side, and apt fails if another one holds its lists.
+update_lists() { (flock 9 && as_root apt-get update -qq) 9</etc/apt; }
+
 # is_installed NAMES
 is_installed() {
     # shellcheck disable=SC2016 # dpkg-query replaces ${Status}
@@ -50,7 +53,7 @@ download() (
     cd "$1" || exit
     shift
     fetch() { apt-get -qq -o "$apt_cache" -o APT::Sandbox::User=root download "$@" >/dev/null; }
-    fetch "$@" 2>/dev/null || { as_root apt-get update -qq && fetch "$@"; }
+    fetch "$@" 2>/dev/null || { update_lists && fetch "$@"; }
 )
 
 # unpack PREFIX DEB...: only headers, static libraries and licences.

@@ -20,7 +20,7 @@ are_pinned() { [ -z "$foreign" ] && [ "$("$1" libnng-dev | upstream)" = "$nng" ]
 [ -f "$prefix/include/nng/nng.h" ] && exit 0
 need_apt " libnng-dev libraft-dev"
 are_pinned installed_version && exit 0
-[ -n "$(offered_version libnng-dev)" ] || as_root apt-get update -qq
+[ -n "$(offered_version libnng-dev)" ] || update_lists
 
 mkdir -p "$prefix/apt/debs"
 apt=$(cd "$prefix/apt" && pwd)

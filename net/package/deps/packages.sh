@@ -7,7 +7,7 @@ missing=
 for names in "$@"; do is_installed "$names" || missing="$missing $names"; done
 [ -z "$missing" ] && exit 0
 need_apt "$missing"
-as_root apt-get update -qq || exit 1
+update_lists || exit 1
 chosen=
 for names in $missing; do chosen="$chosen $(first_offered "$names")"; done
 echo "installing:$chosen"

@@ -13,7 +13,7 @@ foreign=${2:-}
 [ -n "$(find "$prefix/pkgconfig/yyjson.pc" -newer "$0" 2>/dev/null)" ] && exit 0
 if [ -z "$foreign" ]; then
     is_installed libllhttp-dev && is_installed libyyjson-dev && is_installed libmsgpack-c-dev && exit 0
-    [ -n "$(debian_mirror)" ] || as_root apt-get update -qq
+    [ -n "$(debian_mirror)" ] || update_lists
     [ -z "$(offered_version libllhttp-dev)" ] || exec sh "$here/packages.sh" libllhttp-dev libyyjson-dev libmsgpack-c-dev
 fi
 
