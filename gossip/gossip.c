@@ -81,7 +81,7 @@ struct gossip *gossip_new(const struct gossip_config *config) {
     g->own.epoch = g->now.wall_ms > 0 ? (uint64_t)g->now.wall_ms : 0;
     past_set_self(config->replicas, config->self_index);
     g->own.started_ms = g->own.epoch;
-    atomic_store(&g->own.awaits_cluster, config->new_cluster_ms > 0);
+    atomic_store(&g->own.awaits_cluster, true);
     time_start(g);
     g->replication->shards = mem_zero(config->shard_count, sizeof *g->replication->shards);
     lanes_init(&g->replication->publish.dirty, (config->shard_count + 63) / 64);

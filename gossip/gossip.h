@@ -338,8 +338,8 @@ bool gossip_has_left(struct gossip *g);
 bool gossip_has_joined(struct gossip *g);
 /* How many shards lack something until then; 0 if the others have not said yet what they have. */
 uint32_t gossip_joining_left(struct gossip *g);
-/* True for the first new_cluster_ms of an empty node that has joined no other node, since an existing cluster may yet dial it. Meanwhile it
- * must found nothing that a cluster has only once, such as a slot map. Any thread, with any locks held. */
+/* True for the first new_cluster_ms of an empty node, until all of its `join` has answered and has led to another node. An existing cluster
+ * may yet turn up, so the node must found nothing that a cluster has only once, such as a slot map. Any thread, with any locks held. */
 bool gossip_awaits_cluster(const struct gossip *g);
 /* True while this node cannot speak with nodes that were there before it (foreign.c). *why, if not NULL, names one, and what to do. */
 bool gossip_is_stranded(struct gossip *g, struct buf *why);

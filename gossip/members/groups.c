@@ -55,9 +55,8 @@ static void write_label(struct wire_writer *w, const char *name, uint64_t flags)
 
 void label_write(struct gossip *g, struct wire_writer *w) {
     const char *name = own_name(g, 0);
-    bool is_one_of_several = g->groups.mesh.several || is_voter_only(name); /* no group takes that name */
     uint64_t flags = (*g->config.group ? LABEL_NAMED : 0U) | (g->config.is_mesh ? LABEL_MESH : 0U) |
-                     (is_one_of_several ? LABEL_SEVERAL : 0U) | (g->groups.refused ? LABEL_REFUSED : 0U);
+                     (g->groups.mesh.several ? LABEL_SEVERAL : 0U) | (g->groups.refused ? LABEL_REFUSED : 0U);
     if (*name || flags) write_label(w, name, flags);
 }
 

@@ -368,9 +368,15 @@ bool joining_is_over(struct gossip *g) {
 
 bool gossip_awaits_cluster(const struct gossip *g) { return atomic_load(&g->own.awaits_cluster); }
 
+static int64_t cluster_wait_ms(const struct gossip *g) {
+    if (g->own.recovered) return 0;
+    if (joins_silent(g)) return max_i64(g->config.new_cluster_ms, PROBE_MS);
+    return joins_reach(g) == JOINS_OTHER_NODE ? 0 : g->config.new_cluster_ms;
+}
+
 void joining_tick(struct gossip *g) {
-    bool is_young = g->now.mono_us - g->own.since_us < g->config.new_cluster_ms * MS;
-    if (!is_young || g->own.recovered || joins_reach(g) == JOINS_OTHER_NODE) atomic_store(&g->own.awaits_cluster, false);
+    if (gossip_awaits_cluster(g) && g->now.mono_us - g->own.since_us >= cluster_wait_ms(g) * MS)
+        atomic_store(&g->own.awaits_cluster, false);
     probe_silent(g);
     joining_is_over(g);
 }

@@ -23,7 +23,7 @@ struct dialled {
     int64_t goodbye_us;               /* when GOODBYE arrived; INT64_MAX: not yet */
     int64_t trips_us[DIALLED_TRIPS];  /* round trips of the last PONGs */
     uint64_t pongs;
-    int64_t leaves; /* the member's leaf count from its last PONG; -1: not reported */
+    int64_t leaves; /* the member's leaf count from its last PONG */
 };
 
 struct upstream_address {

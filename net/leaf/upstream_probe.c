@@ -126,7 +126,7 @@ static const char *why_better(struct upstream *u) {
     if (trip_us(own) > other_us + other_us / 5 + 5 * MS) return "another member is nearer";
     for (size_t i = 0; i < u->address_count; i++)
         if (i != u->probe.address) least_us = min_i64(least_us, u->addresses[i].trip_us);
-    bool has_fewer = other->leaves >= 0 && own->leaves >= other->leaves + other->leaves / 8 + 2;
+    bool has_fewer = own->leaves >= other->leaves + other->leaves / 8 + 2;
     return has_fewer && other_us <= least_us + least_us / 10 + 2 * MS ? "another member has fewer leaves" : NULL;
 }
 

@@ -131,8 +131,8 @@
       "longest time that a starting node answers LOADING during its initial sync; auto: no limit for a new node, and for one with its own data "     \
       "as long as the sync makes progress, and 60 s more")                                                                                           \
     X("new-cluster-ms", NEW_CLUSTER_MS, CONFIG_INTEGER, 0, "6000", 0, 86400000, "",                                                                  \
-      "how long a node whose join resolves only to itself looks for peers before it serves clients; also how long an empty node with no peer "       \
-      "to join waits to be dialled by an existing cluster, before it founds the first slot map or Raft log")                                         \
+      "how long a node whose join resolves only to itself looks for peers before it serves clients; also how long an empty node whose join "         \
+      "is empty or silent waits for an existing cluster, before it founds the first slot map or Raft log")                                           \
     X("cluster-name", CLUSTER_NAME, CONFIG_STRING, 0, CLUSTER_NAME_DEFAULT, 0, 0, "", "name of the cluster, the same on all its nodes; nodes of other clusters are refused") \
     X("cluster-key-file", CLUSTER_KEY_FILE, CONFIG_STRING, 0, "", 0, 0, "",                                                                          \
       "file with the keys that encrypt traffic between nodes, the same on all nodes: one key per line, of 64 hex digits; the first encrypts, all "   \

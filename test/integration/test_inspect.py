@@ -756,7 +756,7 @@ def test_a_name_of_a_cluster_that_is_no_text(kept, tmp_path):
     Stored.until(other.has_loaded)
     other.stop()
     log = tmp_path / "other" / "anneal-log.00000000000000000001"
-    header = {"base64": base64.b64encode(b"anneal 1, cluster a\xffb, %d shards" % SHARDS).decode()}
+    header = {"base64": base64.b64encode(b"anneal 3, cluster a\xffb, %d shards" % SHARDS).decode()}
     assert [line["header"] for line in lines(log.parent, "list", "--json")] == [header, header]
     shutil.copy(log, kept.path("log")[:-1] + "9")
     problems = [line for line in lines(kept.dir, "verify", "--json", code=1) if line["what"] == "problem"]

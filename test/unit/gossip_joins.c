@@ -169,6 +169,16 @@ STORY(a_node_that_has_joined_another_awaits_no_cluster) {
     assert_false(gossip_awaits_cluster(g));
 }
 
+STORY(a_node_awaits_a_cluster_for_a_while_at_a_silent_address) {
+    config.join = "a,b";
+    create(0);
+    tick();
+    answers('a');
+    assert_true(gossip_awaits_cluster(g));
+    pass(config.new_cluster_ms);
+    assert_false(gossip_awaits_cluster(g));
+}
+
 STORY(a_node_with_recovered_data_awaits_no_cluster) {
     create(0);
     gossip_recovered(g, (struct bytes){0});
@@ -190,6 +200,7 @@ int main(void) {
         cmocka_unit_test(addresses_of_a_version_of_ip_that_no_node_uses_hide_no_node),
         cmocka_unit_test(an_empty_node_that_has_joined_nobody_awaits_a_cluster_for_a_while),
         cmocka_unit_test(a_node_that_has_joined_another_awaits_no_cluster),
+        cmocka_unit_test(a_node_awaits_a_cluster_for_a_while_at_a_silent_address),
         cmocka_unit_test(a_node_with_recovered_data_awaits_no_cluster),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);

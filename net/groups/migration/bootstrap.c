@@ -25,10 +25,9 @@ static const char *obstacle_with_keys(const struct migrator *m) {
 }
 
 static const char *obstacle_without_keys(const struct migrator *m, size_t groups) {
-    struct join_state join = gossip_join_state(m->mesh);
     uint64_t view = roster_nodes_view(&m->nodes, NULL);
     if (!*m->group->text) return "this node has voter only, and waits for nodes that have the option group";
-    if (join.given && !join.answered && m->nodes.count == 1) return "no node of `join` has answered";
+    if (m->join.given && !m->join.answered && m->nodes.count == 1) return "no node of `join` has answered";
     if (groups < (size_t)config_integer(m->host->config, OPTION_GROUPS)) return "fewer groups have joined than the option `groups` says";
     ROSTER_EACH (f, &m->nodes) {
         if (!*f->group.text && (!f->is_up || (f->is_reachable && !f->announcement.map_hash))) continue; /* voter only */

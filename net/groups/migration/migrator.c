@@ -27,6 +27,7 @@ static void read_members(struct migrator *m) {
     if (!m->loaded_us && !atomic_load(&m->host->loading)) m->loaded_us = m->now_us | 1;
     if (m->members_read_us && m->now_us < m->members_read_us + POLL_MS * MS) return;
     m->members_read_us = m->now_us;
+    m->join = gossip_join_state(m->mesh); /* first, so that a node that has answered is in the roster */
     roster_look(m->grouped->roster, &m->nodes);
     migrator_read_group(m);
 }

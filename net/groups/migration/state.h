@@ -123,6 +123,7 @@ struct migrator {
     struct rng rng;
     int64_t now_us, loaded_us; /* loaded_us is 0 while the node loads */
     struct roster_nodes nodes;
+    struct join_state join;    /* of the mesh, from just before `nodes` */
     uint64_t self, group_view; /* group_view: a hash of this group's members, by its own gossip */
     bool has_ungrouped;        /* some members are in no group yet */
     int64_t members_read_us;
