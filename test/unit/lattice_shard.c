@@ -292,6 +292,7 @@ static void act(struct world *w) {
     /* a write to an expired key removes the old content first */
     bool clears = op.what != EXPIRE && op.what != MARK && is_write(op.what) && !shard_find(s, ref, skewed);
     shard_lock(s);
+    if (op.what != DUE) shard_write_at(s, shard_tick(s, skewed)); /* as for every command; other clocks can look conditional */
     if (op.what == DUE)
         act_due(w, &op, skewed);
     else

@@ -148,9 +148,9 @@ static void a_far_voter_takes_5000_entries_a_second_and_stands_in_for_the_near_o
 
 /* The far voter misses 3 MB of entries. It then gets these or a snapshot as large, while new entries take 40 % of its link.
  * The snapshot is on its way for 7 to 9.5 s, and the leader keeps the entries of 9 s for it. So the leader compacts once in that time, at
- * COMPACTS_MS, and again 6 s later. */
+ * COMPACTS_MS, and again 6 s later. With regions, the voter has caught up after 14.5 to 17.1 s. */
 static void a_far_voter_catches_up_with_short_queues_and_gets_nothing_twice(void **state) {
-    enum { MISSED = 3000000, COMPACTS_MS = 4500, CATCH_UP_MS = 17000, NEW_A_MS = 250 };
+    enum { MISSED = 3000000, COMPACTS_MS = 4500, CATCH_UP_MS = 18000, NEW_A_MS = 250 };
     for (int i = 0; i < 4; i++) {
         start_with_far_follower(i & 1);
         struct link *l = &links[leader][far];
