@@ -41,7 +41,7 @@
       "track access times from startup, for OBJECT IDLETIME; no: tracking begins with its first use")                                                \
     /* Memory */                                                                                                                                     \
     X("maxmemory", MAXMEMORY, CONFIG_BYTES, CONFIG_LIVE | CONFIG_PERCENT_OF_MEMORY, "0", 0, INT64_MAX, "",                                           \
-      "memory limit for the data, such as 2gb, or 70% of the container's or machine's memory; the process takes up to 1.25 times as much, plus 32 "  \
+      "memory limit for the data, such as 2gb, or 70% of the container's or machine's memory; the process takes up to 1.25 times as much, plus 40 "  \
       "MB and maxmemory-clients; 0: no limit")                                                                                                       \
     X("maxmemory-policy", MAXMEMORY_POLICY, CONFIG_CHOICE, CONFIG_LIVE, "noeviction", 0, 0,                                                          \
       "volatile-lru|volatile-lfu|volatile-random|volatile-ttl|allkeys-lru|allkeys-lfu|allkeys-random|noeviction",                                    \

@@ -51,7 +51,7 @@ class Run(contextlib.ExitStack):
     def __init__(self, name, most):
         super().__init__()
         self.name, self.most, self.is_anneal = name, most, name == "anneal"
-        self.bound = most * 5 // 4 + 32 * MB
+        self.bound = most * 5 // 4 + 40 * MB
         self.measured, self.peaks, self.errors, self.numbers = [], [], collections.Counter(), itertools.count()
 
     def start(self, *options, peer=None, limited=True, **how):

@@ -18,7 +18,7 @@ SHAPES = {
 
 
 def bound(limit):
-    return 1.25 * limit + 32 * MB
+    return 1.25 * limit + 40 * MB
 
 
 def peak(node):

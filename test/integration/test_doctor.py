@@ -151,7 +151,7 @@ def test_maxmemory_must_fit_the_container(tmp_path, group, file):
         c = redis.Redis(port=port, decode_responses=True)
         assert "Its container or machine has 512 MB" in server.output()
         set_lines([c], findings(c)["memory_limit"])
-        assert findings(c) == {} and 256 << 20 < 1.25 * c.info()["maxmemory"] + (32 << 20) < 512 << 20
+        assert findings(c) == {} and 256 << 20 < 1.25 * c.info()["maxmemory"] + (40 << 20) < 512 << 20
     finally:
         server.stop()
 

@@ -1,4 +1,4 @@
-"""A process stays within 1.25 x maxmemory + 32 MB, in the situations of test/bench/peaks.py."""
+"""A process stays within 1.25 x maxmemory + 40 MB, in the situations of test/bench/peaks.py."""
 import os
 import subprocess
 import sys

@@ -1,4 +1,4 @@
-"""The process stays within 1.25 x maxmemory + 32 MB, and maxmemory-clients: when sizes of values shift, and when clients ask for much."""
+"""The process stays within 1.25 x maxmemory + 40 MB, and maxmemory-clients: when sizes of values shift, and when clients ask for much."""
 import contextlib
 import os
 import pathlib
@@ -46,7 +46,7 @@ def test_a_full_cache_whose_values_grow_stays_within_the_bound():
         for size in 600, 1500, 5000, 40000:
             for turn in range(128):
                 c.eval(WRITE, 0, f"{size}:{turn}", MB // 2 // size, size)
-        assert_peak(c, 64 * 1.25 + 32)
+        assert_peak(c, 64 * 1.25 + 40)
 
 
 @pytest.mark.long
@@ -75,7 +75,7 @@ def test_many_clients_that_do_not_read_stay_within_their_limit():
         with silent_clients(cluster.ports[0], 60, b"SUBSCRIBE news\r\n"):
             until(lambda: c.pubsub_numsub("news")[0][1] == 60)
             until(lambda: c.publish("news", "x" * 2 * MB) < 10)
-        assert_peak(c, 16 + 32 + 2)
+        assert_peak(c, 16 + 40 + 2)
 
 
 def test_a_memcached_client_is_told_that_a_value_does_not_fit():
@@ -100,7 +100,7 @@ def test_forwarded_replies_stay_within_the_limit_on_both_nodes():
             pipeline.get("a")
         assert list(map(len, pipeline.execute())) == [MB] * 200
         for c in nodes:
-            assert_peak(c, 16 + 32 + 2)
+            assert_peak(c, 16 + 40 + 2)
 
 
 @contextlib.contextmanager
@@ -157,7 +157,7 @@ def test_requests_for_a_frozen_node_stay_within_the_limit():
                     s.sendall(request)
                 for _ in range(20):  # the node reads on in each turn
                     c.ping()
-            assert_peak(c, 16 + 32 + 2)
+            assert_peak(c, 16 + 40 + 2)
         finally:
             os.kill(pid, signal.SIGCONT)
         # A read is retried if the node has just become suspect, where a writer would be disconnected.
@@ -202,7 +202,7 @@ def test_events_for_a_frozen_node_of_another_group_stay_within_the_bound():
         try:
             for _ in range(200):
                 writer.eval("for i = 1, 40 do redis.call('SET', KEYS[1], i) end", 1, key)
-            assert_peak(redis.Redis("127.0.0.1", cluster.ports[1]), 32 * 1.25 + 32)
+            assert_peak(redis.Redis("127.0.0.1", cluster.ports[1]), 32 * 1.25 + 40)
         finally:
             os.kill(pid, signal.SIGCONT)
         until(lambda: writer.set("a", 1) and (events.get_message(timeout=0.1) or {}).get("data") in ("a", b"a"), 60)

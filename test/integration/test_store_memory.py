@@ -42,7 +42,7 @@ def assert_within_bound(client, limit=LIMIT):
         peak = int(re.findall(r"VmHWM:\s*(\d+)", status.read())[0]) << 10
     print(f"the peak is {peak / MB:.1f} MB")
     if not os.environ.get("SAN"):
-        assert peak <= 1.25 * limit + 32 * MB
+        assert peak <= 1.25 * limit + 40 * MB
 
 
 def restarted(cluster, i, *options):

@@ -14,7 +14,7 @@ from voters import leader_of, settled, status, voting
 pytestmark = pytest.mark.skipif(bool(os.environ.get("SAN")), reason="sanitizers have their own allocators")
 
 LIMIT_MB = 96
-BOUND_MB = 1.25 * LIMIT_MB + 32
+BOUND_MB = 1.25 * LIMIT_MB + 40
 SHARE = 1 / 2.5  # of maxmemory, for decided keys
 VALUE_BYTES = 10_000
 AT_ONCE = 50

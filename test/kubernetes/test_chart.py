@@ -156,7 +156,7 @@ def test_the_package_takes_the_version_of_the_release(kube, version, tmp_path):
 @pytest.mark.parametrize("limit, size", [("512Mi", 512 << 20), ("1.5Gi", 3 << 29), ("2G", 2 * 10**9), (3 * 10**9, 3 * 10**9)])
 def test_maxmemory_follows_the_limit(render, limit, size):
     options = options_of(render({"resources": {"limits": {"memory": limit}, "requests": {"memory": limit}}}))
-    assert 1.25 * int(options["maxmemory"]) + (32 << 20) == pytest.approx(size * 0.85) and int(options["maxmemory-clients"]) == size // 10
+    assert 1.25 * int(options["maxmemory"]) + (40 << 20) == pytest.approx(size * 0.85) and int(options["maxmemory-clients"]) == size // 10
     assert int(options_of(render({"resources": {"limits": {"memory": limit}, "requests": {"memory": limit}},
                                   "maxmemoryPercent": 40}))["maxmemory"]) == size * 4 // 10
 
@@ -194,7 +194,7 @@ def test_leaves_leave_the_nodes_alone_and_get_none_of_their_keys(render):
     pod, options = pod_of(objects, "Deployment"), options_of(objects, "Deployment")
     assert {item["key"] for volume in pod["volumes"] if "secret" in volume for item in volume["secret"]["items"]} == {"password"}
     assert "serviceAccountName" not in pod and not {"env", "envFrom"} & pod["containers"][0].keys()
-    assert options["upstream"].endswith(".svc.cluster.local:6379") and 1.25 * int(options["maxmemory"]) < (100 - 32) << 20
+    assert options["upstream"].endswith(".svc.cluster.local:6379") and 1.25 * int(options["maxmemory"]) < (100 - 40) << 20
     labels = objects["Deployment"]["spec"]["template"]["metadata"]["labels"]
     services = [item["metadata"]["name"] for item in render(values, kind="Service") if item["spec"]["selector"].items() <= labels.items()]
     assert services == ["anneal-leaves"]

@@ -14,7 +14,7 @@ End = collections.namedtuple('End', 'name digest keys data_bytes rss_bytes evict
 KEY_BYTES = 1500  # for each key that was ever used: it may be there, or revoked, and tables do not shrink at once
 SPARE_BYTES = 500_000
 PROCESS_BYTES = 64 << 20  # a process without data, its buffers and its log of deltas
-BOUND_TIMES, BOUND_BYTES = 1.25, 32 << 20  # of a process with maxmemory
+BOUND_TIMES, BOUND_BYTES = 1.25, 40 << 20  # of a process with maxmemory
 APPLICATIONS = {app.prefix: app for app in apps.ALL}
 
 

@@ -223,7 +223,7 @@ TEST(data_that_are_no_cache_need_a_disk_on_some_node) {
     close_pair();
 }
 
-static uint64_t small_container(void) { return 48 << 20; }
+static uint64_t small_container(void) { return 58 << 20; }
 
 TEST(data_without_maxmemory_get_a_finding_before_they_fill_the_container) {
     open_home(1, SAVED)->host.ports.memory_bytes = small_container;

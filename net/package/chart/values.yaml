@@ -22,8 +22,8 @@ voterOnly: false
 resources:
   requests: {cpu: 250m, memory: 1Gi}
   limits: {memory: 1Gi}
-# maxmemory, in percent of resources.limits.memory; 0: no maxmemory. The process takes up to 1.25 x maxmemory + 32 MB.
-# auto fits that into 85 percent of the limit: 670 MB of 1Gi. Clients (maxmemory-clients) get 10 percent, and 5 are left for
+# maxmemory, in percent of resources.limits.memory; 0: no maxmemory. The process takes up to 1.25 x maxmemory + 40 MB.
+# auto fits that into 85 percent of the limit: 664 MB of 1Gi. Clients (maxmemory-clients) get 10 percent, and 5 are left for
 # scripts and the kernel. Give a number if scripts need more, or if the pods are voters with many decided keys.
 maxmemoryPercent: auto
 

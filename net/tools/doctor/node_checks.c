@@ -119,7 +119,7 @@ void check_voters_in_one_region(const struct facts *facts, struct findings *out)
 
 /* ------------------------------------------------------------------- memory */
 
-#define PROCESS_BYTES (UINT64_C(32) << 20) /* a process takes up to 1.25 times maxmemory, plus this much */
+#define PROCESS_BYTES (UINT64_C(40) << 20) /* a process takes up to 1.25 times maxmemory, plus this much */
 #define CLIENTS_PERCENT 15U
 #define SHARD_BYTES (UINT64_C(4) << 20) /* that bound covers the copies of a shard of this size plus maxmemory / SHARD_PART */
 #define SHARD_PART 16U

@@ -34,7 +34,7 @@ def memory(info):
 
 
 def judge_growth(history, shares, verdict):
-    """`shares` has (measurement, used_memory / maxmemory). The bound of the process has 32 MB to spare, which would hide a leak here."""
+    """`shares` has (measurement, used_memory / maxmemory). The bound of the process has 40 MB to spare, which would hide a leak here."""
     in_a_row = 0
     for op, share in shares:
         most = MOST_WHILE_BEHIND if history.limits.is_disturbed(op) else MOST

@@ -159,7 +159,7 @@ securityContext: {{ toJson .Values.securityContext }}
 {{- $most := div (mul $limit $percent) 100 }}
 {{- if eq (toString $share) "auto" }}
 {{- if lt $limit 67108864 }}{{ fail "resources.limits.memory must be at least 64Mi" }}{{ end }}
-{{- $most = div (mul (sub (div (mul $limit 85) 100) 33554432) 4) 5 }}
+{{- $most = div (mul (sub (div (mul $limit 85) 100) 41943040) 4) 5 }}
 {{- end }}
 {{- $_ := set $options "maxmemory" $most }}
 {{- $_ := set $options "maxmemory-clients" (div $limit 10) }}
