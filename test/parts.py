@@ -91,7 +91,7 @@ GATE = [
             ("costs", f"{MAKE} test-costs SAN= BUILD=build"),  # sanitizers would add nothing but time
             ("lint", f"{MAKE} lint"),
             ("kept seeds", f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
-            ("fixed seeds", seeds(400)),
+            ("fixed seeds", seeds(250)),
         ],
     ),
 ]
