@@ -397,8 +397,8 @@ def test_a_tiny_node_is_promised_neither_its_limit_nor_its_keys_in_use(tale, lim
     assert tale.faults() == faults
 
 
-@pytest.mark.parametrize('peak, faults', [((112 * MB, 64 * MB), []), ((112 * MB + 1, 64 * MB), ['bound exceeded']), ((999 * MB, 0), []),
-                                          ((99 * MB, FULL - 1), []), ((72 * MB + 1, FULL), ['bound exceeded'])])
+@pytest.mark.parametrize('peak, faults', [((120 * MB, 64 * MB), []), ((120 * MB + 1, 64 * MB), ['bound exceeded']), ((999 * MB, 0), []),
+                                          ((99 * MB, FULL - 1), []), ((80 * MB + 1, FULL), ['bound exceeded'])])
 def test_a_process_must_keep_its_bound(tale, peak, faults):
     assert [kind for kind, _ in judges.judge_process(types.SimpleNamespace(peak=peak), Verdict(), tale.history().tally).faults] == faults
 
