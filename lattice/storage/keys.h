@@ -44,9 +44,9 @@ struct shard_config {
     bool has_raft_format;          /* see shard_has_raft_format */
 };
 
-/* True for the shard of decided keys, and for trial runs. Such a shard has one writer and is never merged. So its deltas and images, which
- * are the format of the Raft log, leave out all that only serves merges: bases, resets, marks of deletes, and the order of fields. It
- * also hides no key that is deleted or transferred in slices. */
+/* True for the shard of decided keys, and for trial runs. The Raft leader is the only writer of decided keys, so nothing is merged. The
+ * Raft log's deltas and images therefore leave out bases, resets, marks of deletes, and the order of fields. A key that is deleted or
+ * transferred in slices is not hidden. */
 bool shard_has_raft_format(const struct shard *shard);
 
 /* ------------------------------------------------------------------- reading */
