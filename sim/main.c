@@ -229,7 +229,7 @@ static bool run_without_groups(const struct command_line *line, uint64_t seed, s
     run->verbose = line->verbose;
     run->watch = line->watch;
     begin_run(line, seed, &run->swarm);
-    limit_run(line, run->swarm.ops);
+    limit_run(line, run->swarm.ops + run->swarm.nodes * run->swarm.nodes);
     run_seed(run);
     print_tally();
     bool failed = run->failed;

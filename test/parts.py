@@ -109,6 +109,7 @@ REST = [
     ("stress, three regions", f"{PYTHON} test/stress/run.py --seconds 20 --regions 3 --clients 9"),
     ("applications", f"{MAKE} applications"),
     ("simulator, more seeds", f"{MAKE} sim SEEDS={100 if SAN else 1000}"),
+    ("simulator, 100 nodes", f"{BUILD}/anneal-sim $(grep -m 1 '^-' sim/seeds) --nodes 100 --databases 0 --posts 0 --tags 0 --apps 0"),
     ("page", f"{MAKE} test-page"),
     ("maelstrom", f"{PYTHON} test/maelstrom/run.py --binary {BUILD}/anneal-maelstrom" + " --no-proof" * bool(SAN)),
 ]

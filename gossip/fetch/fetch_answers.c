@@ -62,9 +62,11 @@ static void send_answer(struct gossip *g, struct owed_answer *a, struct member *
         struct shard *shard = g->config.shards[key.shard];
         if (!shard_view_try_lock(g, key.shard)) continue; /* a slow script holds the shard; the sender asks again */
         if (fetch_can_tell(g, key.shard, key.hash)) {
-            if (!is_open) message_begin(g, &w, MESSAGE_HELD);
-            if (!is_open) wire_u64(&w, a->number);
-            is_open = true;
+            if (!is_open) {
+                message_begin(g, &w, MESSAGE_HELD);
+                wire_u64(&w, a->number);
+                is_open = true;
+            }
             wire_u64(&w, key.shard + 1);
             wire_u64(&w, key.hash);
             fetch_write_held(g, to, shard, &w, key.hash, NULL, 0);

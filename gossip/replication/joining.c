@@ -94,7 +94,7 @@ static void probe_silent(struct gossip *g) {
 
 /* A member tells no point until its digests have had all that it has. */
 static bool has_what_it_had(struct gossip *g, const struct member *m) {
-    if (vclock_get(&g->replication->points.reached, m->replica)) return true;
+    if (points_reached_first(g, m)) return true;
     if (m->replication->digests.later > m->replication->digests.number) return false; /* it has told only its latest news */
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         shard_view_look(g, s);
@@ -245,14 +245,14 @@ static int64_t progress_of_writes(struct gossip *g) {
     uint64_t answers = g->stats.answers_received, lacks = 0;
     uint64_t arrived = g->stats.pieces_received + (answers < g->config.shard_count ? answers : g->config.shard_count);
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (!vclock_get(&g->replication->points.reached, g->members[i]->replica)) lacks += g->members[i]->replication->report.lack_count;
+        if (!points_reached_first(g, g->members[i])) lacks += g->members[i]->replication->report.lack_count;
     int64_t at_us = arrived != c->arrived || lacks != c->lacks ? g->now.mono_us : 0;
     c->arrived = arrived;
     c->lacks = lacks;
     for (uint32_t s = 0; s < g->config.shard_count; s++) {
         const struct pull *p = &g->replication->shards[s].pull;
         const struct member *m = p->token ? member_find(g, p->peer) : NULL;
-        if (m && !vclock_get(&g->replication->points.reached, m->replica)) at_us = max_i64(at_us, m->transfer.progress_us);
+        if (m && !points_reached_first(g, m)) at_us = max_i64(at_us, m->transfer.progress_us);
     }
     return at_us;
 }

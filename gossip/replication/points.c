@@ -96,9 +96,16 @@ uint64_t points_reached(struct gossip *g, struct member *m) {
     return vclock_get(&g->replication->points.reached, m->replica);
 }
 
+/* A point that a third node has passed on may be of any age, so it counts only if it is as late as one that the member has told itself. */
+bool points_reached_first(const struct gossip *g, const struct member *m) {
+    uint64_t first = m->replication->report.first;
+    return first && vclock_get(&g->replication->points.reached, m->replica) >= first;
+}
+
 static void forget_goal(struct point_report *t) {
     while (t->lack_count) drop_lack(t, t->lack_count - 1);
     t->goal = 0;
+    t->first = t->point;
 }
 
 void points_end(struct gossip *g, struct member *m) {
@@ -118,11 +125,10 @@ void points_on_resync(struct gossip *g) {
 void points_write(const struct gossip *g, struct wire_writer *w, uint64_t point, bool all) {
     const struct expired *e = &g->replication->expired;
     int64_t from_ms = e->ticked_from_ms ? e->ticked_from_ms : atomic_load(&e->holds_from_ms);
-    bool holds = from_ms != 0;
     wire_u64(w, point);
-    wire_u64(w, (g->own.joined ? JOINED : 0U) | (holds ? HOLDS_EXPIRED : 0U) | (joining_seeks(g) ? SEEKS : 0U) |
+    wire_u64(w, (g->own.joined ? JOINED : 0U) | (from_ms ? HOLDS_EXPIRED : 0U) | (joining_seeks(g) ? SEEKS : 0U) |
                     (unsigned)g->replication->copying.file_load << FILE_LOAD_AT);
-    if (holds) wire_u64(w, (uint64_t)from_ms);
+    if (from_ms) wire_u64(w, (uint64_t)from_ms);
     if (all) wire_vclock(w, &g->replication->points.reached);
 }
 
@@ -140,6 +146,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
     if (!r->bad && point) t->asked_us = 0;
     if (!r->bad && known && point > t->point) {
         t->point = point;
+        if (!t->first) t->first = point;
         t->point_ms = sent_ms;
         t->holds_from_ms = holds_from_ms;
         if (all) {

@@ -71,6 +71,7 @@ struct shard_view {
 struct point_report {
     uint64_t point;     /* the point up to which member_digests.latest is complete; 0: none is known */
     int64_t point_ms;   /* the member's time at `point` */
+    uint64_t first;     /* the earliest point that counts for a start or a resync */
     uint64_t goal;      /* the member's last point that this node has reached, or waits to reach; 0: none */
     struct lack *lacks; /* the writes still missing for `goal`; at most one entry per shard */
     uint32_t lack_count;
@@ -402,6 +403,7 @@ void points_read(struct gossip *g, struct wire_reader *r, struct member *from, u
 bool points_look(struct gossip *g, struct member *m);
 uint64_t points_reached(struct gossip *g, struct member *m); /* the member's latest point whose writes have all arrived */
 int64_t points_ask(struct gossip *g, struct member *m);      /* asks for a later point; returns when to ask again */
+bool points_reached_first(const struct gossip *g, const struct member *m);
 member_listener points_end;
 node_listener points_on_resync;
 

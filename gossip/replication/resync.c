@@ -33,7 +33,7 @@ static bool has_caught_up(struct gossip *g) {
     for (uint32_t i = 0; i < g->member_count; i++) {
         const struct member *m = g->members[i];
         if (!member_counts(m) || !member_is_heard(g, m)) continue;
-        if (!vclock_get(&g->replication->points.reached, m->replica)) return false;
+        if (!points_reached_first(g, m)) return false;
         reaches_any = true;
     }
     return reaches_any || g->now.mono_us - g->replication->resync.since_us >= g->config.down_ms * MS;

@@ -9,8 +9,6 @@
 #define RETRY_MS 200
 #define ANSWER_MS 10000
 
-bool handover_is_pending(const struct migrator *m) { return m->handover.is_due; }
-
 static void request(struct migrator *m, enum move_request kind, uint64_t number, struct bytes text) {
     request_one(m, &m->handover.receiver, kind, number, text);
 }
@@ -108,7 +106,7 @@ void handover_step(struct migrator *m) {
     if (m->now_us < h->due_us) return;
     if (h->receiver.stream)
         disconnect(m, false);
-    else if (handover_is_pending(m) && !m->participant.stream && maps_settle(m))
+    else if (m->handover.is_due && !m->participant.stream && maps_settle(m))
         send_to_one_group(m);
 }
 

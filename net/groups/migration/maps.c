@@ -203,7 +203,7 @@ void maps_wake_clients(struct migrator *m) {
 /* Keys that have migrated here without this node seem foreign, until it reads the map that has come with them. */
 static bool is_store_due(const struct migrator *m) {
     if (!m->stored_us || m->stored != m->copied || m->now_us >= m->stored_us + STORE_MS * MS) return true;
-    return (handover_is_pending(m) || orphans_flags(m)) && m->code_changes != atomic_load(&m->node->code.changes);
+    return (m->handover.is_due || orphans_flags(m)) && m->code_changes != atomic_load(&m->node->code.changes);
 }
 
 bool maps_settle(struct migrator *m) {

@@ -64,7 +64,7 @@ static bool join(struct migrator *m, struct transfer_request *t) {
     if (!grouped_serves(m->grouped)) return fail(t, "is starting or stopping");
     if (!take_map(m, t)) return false;
     if (t->number && t->number != m->hash) return fail(t, "has another map");
-    if (!t->number && handover_is_pending(m)) return fail(t, "has revocations to hand over first"); /* CLEAR would end them */
+    if (!t->number && m->handover.is_due) return fail(t, "has revocations to hand over first"); /* CLEAR would end them */
     if (!t->number && orphans_flags(m)) return fail(t, "has keys of other groups to sweep first");
     return t->failure || !map_frozen_for(&m->map, m->group) || fail(t, "has a shard that is still frozen");
 }

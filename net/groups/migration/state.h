@@ -215,7 +215,6 @@ void failed_copies_end(struct migrator *m);
 void failed_copies_drop(struct migrator *m); /* all members have all copies of earlier attempts */
 
 /* handover.c */
-bool handover_is_pending(const struct migrator *m);
 bool handover_send_keys(struct migrator *m, const struct group_id *to, uint32_t shard, struct bytes records); /* false: try later */
 void handover_step(struct migrator *m);
 void handover_init(struct migrator *m, struct waker waker);
