@@ -18,7 +18,7 @@ BUILD_PROGRAMS = f"sh test/build.sh -j{CORES}"
 PYTHON = f"{sys.executable} -B"
 # Without cached bytecode, each worker compiles all tests, which takes 5 s. Many container images turn the cache off.
 PYTEST = f"env -u PYTHONDONTWRITEBYTECODE {sys.executable} -m pytest -q -rfEs -p no:cacheprovider"
-IN_GATE = "not conda and not hunt and not seaweedfs"
+IN_GATE = "not builds and not conda and not hunt and not seaweedfs"
 QUICK_FOLDERS = "test/integration test/stress test/lives test/hunt test/test_run.py test/package/test_option_page.py"
 PAUSES = f"LD_PRELOAD={os.path.abspath(BUILD)}/test/shake.so"
 
@@ -101,7 +101,7 @@ REST = [
     ("workflow", f"{MAKE} lint-workflow"),
     differential("newer", 50000),  # installs servers for the next part, too
     differential("import", 20000, " 6.2 7.4 8 valkey"),
-    ("integration, rest", f"{PYTEST} -n {CORES} --dist loadfile -m 'conda or hunt' test/integration"),
+    ("integration, rest", f"{PYTEST} -n {CORES} --dist loadfile -m 'builds or conda or hunt' test/integration"),
     ("manual", f"{MAKE} test-manual"),
     ("SeaweedFS", f"{MAKE} test-stores"),
     ("lives", f"{PYTHON} test/lives/run.py --seeds 6 --jobs {3 if SAN or CORES < 4 else 6}"),  # their relays need the CPU

@@ -13,6 +13,7 @@ def pytest_configure(config):
     config.addinivalue_line("markers", "s3: needs an S3 server, so `make test` leaves it out; the gate has it")
     config.addinivalue_line("markers", "long: takes much time, so `make test` leaves it out; the gate has it")
     config.addinivalue_line("markers", "conda: needs a server from conda-forge, which bare Debian lacks; `make test-all` has it")
+    config.addinivalue_line("markers", "builds: compiles another server, which takes minutes; `make test-all` has it")
     config.addinivalue_line("markers", "hunt: its result depends on scheduling, so the gate leaves it out; `make hunt` has it")
 
 

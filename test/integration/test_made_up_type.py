@@ -13,8 +13,6 @@ from stores import checkpointed, connect, flushed, on_directory, wipe
 from test_aof import Moved, aof, commands, snapshot
 from voters import retried, status, voting
 
-pytestmark = pytest.mark.long
-
 MADE_UP = pathlib.Path(__file__).with_name("made_up")
 FOLDERS = ("core", "lattice", "gossip", "persist", "net", "sim")
 KEYS = {"small": {"a": "1", "b": ""}, "large": {f"f{n}": f"v{n}" for n in range(5000)}}  # the large one travels in slices
@@ -90,6 +88,11 @@ def run(*words):
     return subprocess.run(list(map(str, words)), capture_output=True, text=True, errors="replace", timeout=120)
 
 
+def test_the_steps_fit_the_sources():
+    assert sum("greatest" in text.lower() for text in changed_sources().values()) > 1
+
+
+@pytest.mark.builds
 def test_it_replicates_and_persists_beside_nodes_that_do_not_know_it(build, tmp_path):
     with Cluster(3, "--appendonly", "yes", *on_directory(tmp_path / "store")) as cluster:
         for i in range(2):
@@ -122,6 +125,7 @@ def test_it_replicates_and_persists_beside_nodes_that_do_not_know_it(build, tmp_
         until(lambda: read(a, "l") == {})
 
 
+@pytest.mark.builds
 def test_its_dump_is_restored_by_nodes_that_know_it_and_refused_by_others(server):
     with Cluster(1, binary=server, redis=True) as cluster, Cluster(1) as ordinary:
         c = client(cluster, 0)
@@ -135,6 +139,7 @@ def test_its_dump_is_restored_by_nodes_that_know_it_and_refused_by_others(server
                 other.restore("k", 0, c.dump("small"))
 
 
+@pytest.mark.builds
 def test_a_backup_has_it_and_exports_for_redis_refuse_it(build, server, tmp_path):
     backup = tmp_path / "backup"
     with Cluster(1, "--shards", "8", "--appendonly", "yes", binary=server) as old, Cluster(1, "--shards", "8", binary=server) as new:
@@ -150,6 +155,7 @@ def test_a_backup_has_it_and_exports_for_redis_refuse_it(build, server, tmp_path
             assert done.returncode and "Redis lacks" in done.stderr, done.stderr
 
 
+@pytest.mark.builds
 def test_an_aof_with_its_commands_is_loaded(server):
     """The node rewrites the AOF as an RDB file, like those in which it saves dropped keys, and reads that."""
     with Moved(aof(snapshot(), commands("MAXSET k f 2", "MAXSET k f 1 g 3")), "--appendonly", "yes") as cluster:
@@ -158,6 +164,7 @@ def test_an_aof_with_its_commands_is_loaded(server):
         assert read(client(cluster, 0), "k") == {"f": "2", "g": "3"}
 
 
+@pytest.mark.builds
 def test_it_is_renamed_and_migrates_to_another_group(server):
     a, b = ("{" + key_in(group, 2) + "}" for group in range(2))
     with grouped("ab", binary=server) as (cluster, clients):
@@ -170,6 +177,7 @@ def test_it_is_renamed_and_migrates_to_another_group(server):
         assert slots(clients[1])["a"] == 0 and has_keys(clients[1], a)
 
 
+@pytest.mark.builds
 def test_it_becomes_decided_and_merged_again(server):
     with voting(2, 1, "--shards", "8", rule=["--decided-keys", "lock:"], binary=server) as (cluster, clients):
         write_keys(clients[1], "job:")
@@ -180,6 +188,7 @@ def test_it_becomes_decided_and_merged_again(server):
             until(lambda: all(has_keys(c, "job:") for c in clients))
 
 
+@pytest.mark.builds
 def test_a_leaf_copies_it_until_it_is_written(server):
     with Cluster(1, "--shards", "8", binary=server) as cluster, Leaf(cluster.ports, binary=server) as leaf, Leaf(cluster.ports) as ordinary:
         member = client(cluster, 0)
@@ -191,6 +200,7 @@ def test_a_leaf_copies_it_until_it_is_written(server):
         assert ordinary.client.type("k") == b"greatest"
 
 
+@pytest.mark.builds
 def test_subscribers_of_all_nodes_get_its_events(server):
     with Cluster(2, "--shards", "8", "--notify-keyspace-events", "Kd", binary=server) as cluster:
         clients = [client(cluster, i) for i in range(2)]
@@ -203,6 +213,7 @@ def test_subscribers_of_all_nodes_get_its_events(server):
         assert [subscriber.get_message(timeout=60)["data"] for subscriber in subscribers] == ["maxset", "maxset"]
 
 
+@pytest.mark.builds
 def test_the_simulator_finds_nothing(build):
     done = subprocess.run([build / "anneal-sim", "--seed", "1", "--seeds", "40", "--ops", "500", "--others", "60"], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout[-3000:]

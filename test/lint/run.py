@@ -1,10 +1,10 @@
 """Runs the linters on each source that older.txt does not list, and installs those that are missing.
 
-    run.py -- FLAGS           all of them; FLAGS are the compiler's      make lint
-    run.py --quick            all but clang-tidy                         make lint QUICK=1
-    run.py --deep             the analyzer follows more paths            make lint DEEP=1
+    run.py -- FLAGS           all of them; FLAGS are the compiler's           make lint
+    run.py --quick            all but clang-tidy                              make lint QUICK=1
+    run.py --deep             the analyzer follows more paths, in tests too   make lint DEEP=1
     run.py --install          only installs them
-    run.py --format           lays the C files out                       make format
+    run.py --format           lays the C files out                            make format
 
 A check that has passed leaves a stamp in build/lint. It is run again when the file, a header of it, or the linter's settings change."""
 import argparse
@@ -26,6 +26,7 @@ TIDY = "clang-tidy-22"  # older ones cannot read C23
 SETTINGS = {"clang-format": ".clang-format", TIDY: ".clang-tidy", "flake8": ".flake8"}
 # Steps of the static analyzer in one function. Its own limit of 225,000 takes seven times as long.
 FEWER_PATHS = ["-Xclang", "-analyzer-config", "-Xclang", "max-nodes=10000"]
+WITHOUT_ANALYZER = "--checks=-clang-analyzer-*"  # it takes three quarters of the time for a test
 # Huge pages for its heap save clang-tidy a tenth of its time.
 os.environ.setdefault("GLIBC_TUNABLES", "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216")
 
@@ -45,10 +46,11 @@ def sources():
         yield from (path for path in (pathlib.Path(folder, name) for name in sorted(names)) if path.is_file() and language(path))
 
 
-def commands(path, flags):
+def commands(path, flags, is_deep):
     """The file goes after the first word. Each linter's name is also that of its Debian package."""
     if language(path) == "c":
-        return [(TIDY, "--quiet", "--", "-xc", *flags), ("clang-format", "--dry-run", "--Werror")]
+        checks = [WITHOUT_ANALYZER] * (path.parts[0] == "test" and not is_deep)
+        return [(TIDY, "--quiet", *checks, "--", "-xc", *flags), ("clang-format", "--dry-run", "--Werror")]
     if language(path) == "python":
         return [("flake8", "--jobs=1")] + [("mypy", "--cache-dir=/dev/null")] * (path.parts[0] != "test")
     return [("shellcheck", "--format=gcc")]
@@ -137,7 +139,7 @@ def main():
         install(["clang-format"])
         return subprocess.run(["clang-format", "-i", *(path for path in new if language(path) == "c")]).returncode
     flags = args.flags + ([] if args.deep else FEWER_PATHS)
-    checks = [(path, command) for path in new for command in commands(path, flags) if not (args.quick and command[0] == TIDY)]
+    checks = [(path, command) for path in new for command in commands(path, flags, args.deep) if not (args.quick and command[0] == TIDY)]
     install({command[0] for _, command in checks})
     if args.install:
         return 0
