@@ -167,6 +167,11 @@ static bool has_unanswered_link(const struct gossip *g, int64_t least_ms) {
     return false;
 }
 
+/* While a member's frames can be read, one that cannot is damaged, or comes from a stranger. */
+static bool hears_only_other_keys(const struct gossip *g) {
+    return g->mismatch.locked_us && since_ms(g, g->mismatch.locked_us) < UNANSWERED_MS && !has_member_from_before(g, g->now.mono_us);
+}
+
 /* Finds the likely cause when this node has connections, but no member has accepted it since its start. */
 static enum unfit judge_silence(struct gossip *g) {
     struct mismatch *f = &g->mismatch;
@@ -174,8 +179,7 @@ static enum unfit judge_silence(struct gossip *g) {
     if (!f->knocked_us || (waited_ms < UNANSWERED_MS && (g->own.joined || since_ms(g, g->own.since_us) < UNANSWERED_MS))) return UNFIT_NOT;
     if (waited_ms > DROPPED_MS_MOST + UNANSWERED_MS) f->knocked_us = 0;
     if (!has_unanswered_link(g, 0)) return UNFIT_NOT;
-    if (waited_ms >= UNANSWERED_MS && f->locked_us && since_ms(g, f->locked_us) < UNANSWERED_MS && has_unanswered_link(g, UNANSWERED_MS))
-        return UNFIT_KEY;
+    if (waited_ms >= UNANSWERED_MS && hears_only_other_keys(g) && has_unanswered_link(g, UNANSWERED_MS)) return UNFIT_KEY;
     return !g->own.joined && since_ms(g, g->own.since_us) < g->config.join_patience_ms ? UNFIT_UNANSWERED : UNFIT_NOT;
 }
 
