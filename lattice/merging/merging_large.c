@@ -4,7 +4,7 @@
  * does not miss the key, and subscribers see no deletion. */
 #include "core/pack.h"
 #include "lattice/merging/merging_state.h"
-#include "lattice/storage/field_order.h"
+#include "lattice/replication/orders.h"
 
 #define FINDINGS 4U
 
@@ -16,6 +16,7 @@ struct large_merge {
     struct buf next_name;
     uint64_t work;     /* work done in this walk */
     struct buf chosen; /* the walk's elements: hash and name */
+    bool takes_order;
     /* Repairs that hooks have queued. They are kept here between slices, or the half merged key would be repaired. */
     struct buf doubts, findings[FINDINGS];
 };
@@ -134,14 +135,17 @@ static bool remove_some(struct large_merge *l) {
 
 static void go_on(struct large_merge *l) {
     if (l->stage == BEGINS) {
+        uint64_t hash = l->part.key_hash;
+        const struct key *sent = key_is_whole(l->shard, hash) ? shard_key_by_hash(l->part.gathered, hash) : NULL;
+        l->takes_order = order_is_news(l->part.gathered, sent, hash, l->shard);
         answer_key_comes(l->shard, &l->part);
-        l->stage = l->part.has_evicted && !key_has_values(l->shard, l->part.key_hash) ? FINDS_BASES : REMOVES;
+        l->stage = l->part.has_evicted && !key_has_values(l->shard, hash) ? FINDS_BASES : REMOVES;
     }
     if (l->stage == FINDS_BASES && walk(l)) l->stage = REMOVES;
     if (l->stage == ADDS) key_expect_all_of(l->shard, l->part.gathered, l->part.key_hash);
     if (l->stage == REMOVES && remove_some(l)) l->stage = ADDS;
     if (l->stage == ADDS && walk(l)) l->stage = DONE;
-    if (l->stage == DONE)
+    if (l->stage == DONE && l->takes_order)
         field_order_apply(shard_key_by_hash(l->shard, l->part.key_hash), field_order_kept(l->part.gathered, l->part.key_hash));
 }
 

@@ -105,7 +105,10 @@ void order_join(struct shard *shard, const struct parsed *p, const struct unit *
     if (is_of_delta || !is_outdated(shard, p, u)) apply(shard, u->key_hash, u->field);
 }
 
+bool order_is_news(const struct shard *gathered, const struct key *key, uint64_t key_hash, struct shard *to) {
+    return field_order_kept(gathered, key_hash).len && (!key || !each_write(key, is_seen, to));
+}
+
 void order_join_gathered(const struct shard *gathered, const struct key *key, uint64_t key_hash, struct shard *to) {
-    struct bytes order = field_order_kept(gathered, key_hash);
-    if (order.len && (!key || !each_write(key, is_seen, to))) apply(to, key_hash, order);
+    if (order_is_news(gathered, key, key_hash, to)) apply(to, key_hash, field_order_kept(gathered, key_hash));
 }

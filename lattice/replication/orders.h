@@ -41,5 +41,7 @@ void orders_come(struct shard *shard, const struct parsed *p, const struct shard
 void order_join(struct shard *shard, const struct parsed *p, const struct unit *u);
 /* The same for a key that was gathered. Call it after its elements were added to `to`. `key` is NULL if they may have replaced ghosts. */
 void order_join_gathered(const struct shard *gathered, const struct key *key, uint64_t key_hash, struct shard *to);
+/* Whether order_join_gathered would take the order. A key without a new write may be older than the order here. */
+bool order_is_news(const struct shard *gathered, const struct key *key, uint64_t key_hash, struct shard *to);
 
 #endif
