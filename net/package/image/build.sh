@@ -30,11 +30,15 @@ add_programs() {
 }
 
 # The C library has the lookup of names in /etc/hosts and by DNS built in, so ldd names all that is needed.
+# A newer GCC may have installed its own libstdc++ and linked the name to it, so each file is taken from the list of its Debian package.
 add_libraries() {
-    ldd "$root"/usr/bin/* >"$work/ldd"
+    LD_LIBRARY_PATH="/lib/$(uname -m)-linux-gnu" ldd "$root"/usr/bin/* >"$work/ldd"
     if grep 'not found' "$work/ldd" >&2; then fail "a library is missing"; fi
     sed -n 's|^\t.*[[:space:]]\(/[^ ]*\) (0x.*|\1|p; s|^\t\(/[^ ]*\) (0x.*|\1|p' "$work/ldd" | sort -u >"$work/libraries"
-    while read -r library; do install -D "$library" "$root$library"; done <"$work/libraries"
+    while read -r library; do
+        package=$(package_of "$library")
+        install -D "$(dpkg-query -L "$package" | grep -v /share/ | grep -F "/${library##*/}" | sort | tail -n 1)" "$root$library"
+    done <"$work/libraries"
 }
 
 # Only Mozilla's authorities are taken. This machine's own bundle may have private ones.
@@ -49,7 +53,7 @@ add_settings() {
 
 # dpkg knows a file either with or without /usr in front.
 package_of() {
-    file=$(realpath "$1")
+    file=$(realpath "${1%/*}")/${1##*/}
     dpkg-query -S "$file" "${file#/usr}" 2>/dev/null | sed -n '/^diversion /!{s/: .*//p;q}' | grep . ||
         fail "$1 is from no Debian package, so its licence is unknown"
 }
