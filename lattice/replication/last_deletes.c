@@ -302,13 +302,17 @@ void last_deletes_judge(struct shard *shard, uint64_t key_hash, enum kind kind, 
 
 static bool is_register(enum kind kind) { return kind == KIND_STRING || kind == KIND_FIELD; }
 
+static bool is_of_this_node(const struct shard *shard, struct dot dot) {
+    const struct replicas *replicas = shard->config.replicas;
+    return replicas_id(replicas, dot_replica(dot)).node == replicas_id(replicas, self_of(shard)).node;
+}
+
 /* For an update that is here before the delete. Its own node knows that it had not seen the delete. Other nodes trust a sender that has
  * both, since the update may be of a newer value. */
 static bool is_concurrent(const struct shard *shard, struct dot dot) {
     const struct merge_source *source = &deletes_of(shard)->source;
-    const struct replicas *replicas = shard->config.replicas;
     if (!source->is_peer) return dot_is_own(dot, shard);
-    return !sender_has(source, dot) || replicas_id(replicas, dot_replica(dot)).node == replicas_id(replicas, self_of(shard)).node;
+    return !sender_has(source, dot) || is_of_this_node(shard, dot);
 }
 
 struct judging {
@@ -332,7 +336,8 @@ static void judge_ghosts(struct shard *shard, struct judging *j) {
     struct ghost ghost;
     for (struct ghost_walk w = ghosts_of(shard, j->by.key_hash); ghosts_next(shard, &w, &ghost);) {
         if (!is_register(kind_of(ghost.field_hash))) continue;
-        if (!sender_has(&deletes_of(shard)->source, ghost.dot)) note_undated(shard, &j->by, kind_of(ghost.field_hash), ghost.dot);
+        if (!sender_has(&deletes_of(shard)->source, ghost.dot) || is_of_this_node(shard, ghost.dot))
+            note_undated(shard, &j->by, kind_of(ghost.field_hash), ghost.dot);
         j->spares_any = true;
     }
 }

@@ -91,6 +91,30 @@ def test_values_that_are_on_an_ssd(tmp_path, home_kind):
 
 
 @pytest.mark.long
+def test_a_writer_with_an_ssd_hears_of_the_delete_from_a_node_that_has_kept_its_update(tmp_path):
+    """That happens only if the third node pulls before the writer does, so there are several rounds."""
+    with nodes([], [], ssd(tmp_path / "far")) as (_, home, third, far):
+        for key in (f"login:{n}" for n in range(6)):
+            home.hset(key, mapping={"user": 7, "seen": 1})
+            home.expire(key, 600)
+            agree([home, third, far])
+            gossip(home, "PAUSE")
+            gossip(third, "PAUSE")
+            home.delete(key)
+            time.sleep(BEYOND_MARGIN_S)
+            assert not far.hset(key, "seen", 2)
+            cool(far)
+            for away, pair in (far, [home, third]), (home, [third, far]):
+                gossip(away, "PAUSE")
+                for c in pair:
+                    gossip(c, "RESUME")
+                agree(pair)
+            gossip(home, "RESUME")
+            for c in home, third, far:
+                until(lambda c=c, key=key: not c.hgetall(key))
+
+
+@pytest.mark.long
 def test_through_leaves():
     with members(2) as cluster, Leaf(cluster.ports[:1]) as home, Leaf(cluster.ports[1:]) as far:
         connected(cluster.clients)
