@@ -91,13 +91,37 @@ static void apply(struct shard *shard, uint64_t key_hash, struct bytes sent) {
     field_order_apply(shard_key_by_hash(shard, key_hash), completed.len ? completed : sent);
 }
 
+/* A sender that has evicted some fields sends the others without an order. They must not lose their places when they are overwritten. */
+static void order_comes(struct shard *shard, uint64_t key_hash, struct bytes sent) {
+    uint8_t room[FIELD_ORDER_BYTES_MAX];
+    if (sent.len)
+        field_order_complete(shard, key_hash, sent);
+    else
+        field_order_hold(shard, key_hash, order_to_send(shard, shard_key_by_hash(shard, key_hash), key_hash, room));
+}
+
+static void orders_of_units_come(struct shard *shard, const struct parsed *p) {
+    for (size_t i = 0; i < p->unit_count;) {
+        uint64_t hash = p->units[i].key_hash;
+        struct bytes sent = {0};
+        bool has_field = false;
+        for (; i < p->unit_count && p->units[i].key_hash == hash; i++) {
+            if (unit_is_order(&p->units[i])) sent = p->units[i].field;
+            has_field |= kind_of(p->units[i].field_hash) == KIND_FIELD;
+        }
+        if (sent.len || has_field) order_comes(shard, hash, sent);
+    }
+}
+
 void orders_come(struct shard *shard, const struct parsed *p, const struct shard *gathered, const uint64_t *only) {
-    uint64_t hash;
-    for (const struct unit *u = p->units; !gathered && u && u < p->units + p->unit_count; u++)
-        if (unit_is_order(u)) field_order_complete(shard, u->key_hash, u->field);
-    for (struct sorted_at at = {0}; gathered && !only && field_order_next_kept(gathered, &at, &hash);)
-        field_order_complete(shard, hash, field_order_kept(gathered, hash));
-    if (gathered && only) field_order_complete(shard, *only, field_order_kept(gathered, *only));
+    const struct key *key;
+    if (!gathered) orders_of_units_come(shard, p);
+    if (gathered && only) order_comes(shard, *only, field_order_kept(gathered, *only));
+    for (struct keys_at at = {0}; gathered && !only && (key = keys_next(gathered, &at));) {
+        if (!key_has_fields(key)) continue;
+        uint64_t hash = key_hash(gathered, key);
+        order_comes(shard, hash, field_order_kept(gathered, hash));
+    }
 }
 
 void order_join(struct shard *shard, const struct parsed *p, const struct unit *u) {

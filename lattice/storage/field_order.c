@@ -264,12 +264,13 @@ struct kept_order {
     uint64_t key_hash;
     uint8_t *data;
     size_t len;
+    bool is_held; /* it is the order from before the merge, and no message has one */
 };
 
 void field_order_keep(struct shard *shard, uint64_t key_hash, struct bytes order) {
     if (!order.len) return;
     struct kept_order *older = sorted_get(&shard->orders, key_hash);
-    struct kept_order one = {key_hash, memcpy(mem_take(&shard->aside, order.len), order.data, order.len), order.len};
+    struct kept_order one = {key_hash, memcpy(mem_take(&shard->aside, order.len), order.data, order.len), order.len, false};
     shard->orders.width = sizeof one;
     if (!older) {
         sorted_add(&shard->orders, &one, &shard->aside);
@@ -279,17 +280,15 @@ void field_order_keep(struct shard *shard, uint64_t key_hash, struct bytes order
     *older = one;
 }
 
+void field_order_hold(struct shard *shard, uint64_t key_hash, struct bytes order) {
+    if (order.len <= FIELD_ORDER_ENTRY_BYTES || sorted_get(&shard->orders, key_hash)) return;
+    field_order_keep(shard, key_hash, order);
+    ((struct kept_order *)sorted_get(&shard->orders, key_hash))->is_held = true;
+}
+
 struct bytes field_order_kept(const struct shard *shard, uint64_t key_hash) {
     const struct kept_order *one = sorted_get(&shard->orders, key_hash);
     return one ? bytes_of(one->data, one->len) : (struct bytes){0};
-}
-
-bool field_order_next_kept(const struct shard *shard, struct sorted_at *at, uint64_t *key_hash) {
-    const struct kept_order *one = sorted_next(&shard->orders, at);
-    if (!one) return false;
-    at->at++;
-    *key_hash = one->key_hash;
-    return true;
 }
 
 /* Returns the offset of the field's entry, or the order's length. */
@@ -324,6 +323,9 @@ void field_order_complete(struct shard *shard, uint64_t key_hash, struct bytes o
 
 void field_orders_fini(struct shard *shard) {
     struct sorted_at at = {0};
-    for (const struct kept_order *one; (one = sorted_next(&shard->orders, &at)); at.at++) mem_give(&shard->aside, one->data, one->len);
+    for (const struct kept_order *one; (one = sorted_next(&shard->orders, &at)); at.at++) {
+        if (one->is_held) field_order_apply(shard_key_by_hash(shard, one->key_hash), bytes_of(one->data, one->len));
+        mem_give(&shard->aside, one->data, one->len);
+    }
     sorted_fini(&shard->orders, &shard->aside);
 }

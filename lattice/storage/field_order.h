@@ -30,10 +30,10 @@ bool field_is_pinned(const struct handle *handle);
 /* A shard keeps orders during a merge. One that gathers the pieces of an answer keeps them as they came, since it has only some fields. */
 void field_order_keep(struct shard *shard, uint64_t key_hash, struct bytes order);
 struct bytes field_order_kept(const struct shard *shard, uint64_t key_hash);
-/* The hashes of the keys with kept orders. Start with *at = {0}. False is the end. */
-bool field_order_next_kept(const struct shard *shard, struct sorted_at *at, uint64_t *key_hash);
 /* Call it before a merge removes fields. If the key has fields that `order` lacks, the shard keeps a longer order with their places. */
 void field_order_complete(struct shard *shard, uint64_t key_hash, struct bytes order);
+/* The same for a message without an order: field_orders_fini restores this one. */
+void field_order_hold(struct shard *shard, uint64_t key_hash, struct bytes order);
 void field_orders_fini(struct shard *shard);
 
 /* ------------------------------------------------------------ for storage */

@@ -99,6 +99,20 @@ def test_a_checkpoint_and_an_ssd_keep_the_order(tmp_path, has_ssd):
         check(test_ssd.started(cluster, 0))
 
 
+def test_a_pull_from_a_node_with_some_fields_on_its_ssd_keeps_the_order(tmp_path):
+    with test_ssd.nodes(test_ssd.ssd(tmp_path / "ssd"), [], []) as (_, cold, writer, late):
+        create(cold)
+        agree([cold, writer, late])
+        late.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        test_ssd.cool(cold)
+        change(writer)
+        agree([cold, writer])
+        writer.execute_command("DEBUG", "GOSSIP", "PAUSE")
+        late.execute_command("DEBUG", "GOSSIP", "RESUME")
+        agree([cold, late])
+        check(late)
+
+
 @pytest.mark.parametrize("creator", [0, 1])
 def test_the_segments_of_two_nodes_keep_the_order(tmp_path, creator):
     with Cluster(2, "--shards", "8", *stores.on_directory(tmp_path), own={i: ["--node-id", f"{i + 1:016}"] for i in range(2)}) as cluster:
