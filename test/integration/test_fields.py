@@ -62,9 +62,9 @@ def test_copies_have_the_expiries_of_the_fields(pair):
 
 def test_all_nodes_tell_of_the_expiries_of_fields(pair):
     listeners = [c.pubsub(ignore_subscribe_messages=True) for c in pair.clients]
-    for listener, client in zip(listeners, pair.clients):
+    for listener in listeners:
         listener.subscribe("__keyspace@0__:told")
-        until(lambda: client.pubsub_numsub("__keyspace@0__:told")[0][1])
+        assert listener.parse_response()[0] == b"subscribe"
 
     def all_hear(*events):
         for listener in listeners:
