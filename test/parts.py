@@ -80,19 +80,19 @@ GATE = [
             ("statistics of the benchmarks", f"{PYTEST} test/bench"),
             ("the last release", f"{MAKE} releases NO_KEPT=1"),
             ("S3", f"{PYTEST} -n 3 --dist loadfile -m 's3 and {IN_GATE}' test/integration"),
-            sanitizer_build("address", "anneal-sim"),
-            sanitizer_run("address"),
-            ("address sanitizer, seeds", "sh sim/run-seeds.sh build/gate-address/anneal-sim 1 10 300"),
-            sanitizer_build("thread"),
-            sanitizer_run("thread"),
         ],
         background=[
             ("unit tests, long", f"{MAKE} unit-long"),
             ("costs", f"{MAKE} test-costs SAN= BUILD=build"),  # sanitizers would add nothing but time
             ("lint", f"{MAKE} lint"),
             ("kept seeds", f"sh sim/run-kept.sh {BUILD}/anneal-sim"),
-            ("fixed seeds", seeds(250)),
+            sanitizer_build("address", "anneal-sim"),
+            sanitizer_build("thread"),
         ],
+    ),
+    Stage(
+        [sanitizer_run("address"), sanitizer_run("thread")],
+        background=[("address sanitizer, seeds", "sh sim/run-seeds.sh build/gate-address/anneal-sim 1 10 300"), ("fixed seeds", seeds(250))],
     ),
 ]
 
