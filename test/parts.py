@@ -92,7 +92,10 @@ GATE = [
     ),
     Stage(
         [sanitizer_run("address"), sanitizer_run("thread")],
-        background=[("address sanitizer, seeds", "sh sim/run-seeds.sh build/gate-address/anneal-sim 1 10 300"), ("fixed seeds", seeds(250))],
+        background=[
+            ("address sanitizer, seeds", "sh sim/run-seeds.sh build/gate-address/anneal-sim 1 10 300"),
+            ("fixed seeds", seeds(250)),
+        ],
     ),
 ]
 
