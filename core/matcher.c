@@ -269,6 +269,12 @@ bool matcher_covers(const struct matcher *matcher, const struct matcher *other) 
     return true;
 }
 
+bool matcher_matches_all(const struct matcher *m) {
+    for (const struct clause *t = m->clauses; t < m->clauses + m->clause_count; t++)
+        if (t->kind == PATTERN && bytes_equal(t->text, bytes_str("*")) && !is_exception(m, t + 1)) return true;
+    return false;
+}
+
 struct bytes matcher_doubtful_prefix(const struct matcher *m) {
     for (size_t i = 0; i < m->clause_count; i++)
         if (m->clauses[i].kind == PREFIX && looks_like_pattern(m->clauses[i].text)) return m->clauses[i].text;

@@ -48,6 +48,7 @@ struct bytes matcher_next_rule(const struct matcher *matcher, size_t *at); /* it
 /* How many of the keys that match a pattern (glob.h) have a rule. If in doubt, MATCHES_SOME. */
 enum matcher_share { MATCHES_NONE, MATCHES_SOME, MATCHES_ALL };
 enum matcher_share matcher_share(const struct matcher *matcher, struct bytes pattern);
+bool matcher_matches_all(const struct matcher *matcher); /* a rule is "match *", without an exception */
 /* True if `matcher` matches all keys that `other` does; false if in doubt. */
 bool matcher_covers(const struct matcher *matcher, const struct matcher *other);
 /* The first prefix that looks as if it was meant as a pattern or an exception, such as sess:*; empty if there is none. */

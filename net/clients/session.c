@@ -86,6 +86,7 @@ void session_fini(struct session *s) {
     matcher_drop(s->final_keys);
     matcher_drop(s->asked_keys);
     matcher_drop(s->cache_keys);
+    matcher_drop(s->local_keys);
     names_forget(&s->names, NULL);
     mem_free(s->wrote);
     mem_free(s->written);

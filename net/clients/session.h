@@ -115,6 +115,7 @@ struct session {
     uint64_t position;           /* of the running request (lookahead.h) */
     struct lookahead *lookahead; /* may be NULL */
     struct matcher *final_keys, *asked_keys, *cache_keys; /* its references to the rules of final-deletes, ask-peers and cache-keys (config_matcher) */
+    struct matcher *local_keys; /* its reference to the rules of local-keys */
     struct session *next, *prev; /* in the host's list */
     atomic_bool monitors; /* after MONITOR */
     struct session *next_monitor;

@@ -174,6 +174,21 @@ enum removes {
 /* How a command may invalidate cache keys (invalidating.h). Unless a row names it, it follows from the other fields. */
 enum invalidates { INVALIDATES_NOTHING, INVALIDATES_IF_REMOVES, INVALIDATES_BY_HASH, INVALIDATES_BY_SET, INVALIDATES_BY_PATTERN, INVALIDATES_ALL };
 
+/* Whether a command runs at the home of its keys (ordered.h). The first three values are answers; the others say where to find one. */
+enum command_order {
+    ORDER_NEVER,
+    ORDER_ALWAYS,
+    ORDER_UNLESS_CACHE,   /* SETNX: on cache keys it is a fill, which stays local */
+    ORDER_BY_ARGUMENTS,   /* the row's order_of answers */
+    ORDER_BY_OPTIONS,     /* order_of answers, but a call with the fewest arguments is local */
+    ORDER_BY_SET_OPTIONS, /* ORDER_BY_OPTIONS, and a call whose only option is EX or PX is local */
+    ORDER_BY_QUEUE,       /* EXEC */
+};
+static inline enum command_order order_if(bool is_ordered) { return is_ordered ? ORDER_ALWAYS : ORDER_NEVER; }
+/* Two functions for order_of. */
+enum command_order order_of_update(struct call *call); /* ordered if its description writes a key: SORT with STORE */
+enum command_order order_of_script(struct call *call);
+
 struct attached;
 /* {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(1)", "Append", TELLS("append")} */
 struct command {
@@ -197,6 +212,8 @@ struct command {
     enum split split;
     enum in_forwarded in_forwarded;
     enum on_leaf on_leaf;
+    enum command_order (*order_of)(struct call *call); /* the arity is right, and nothing is locked */
+    enum command_order order : 8;
     bool watches; /* WATCH */
     bool asks;    /* ask-peers covers it, although it is no plain read */
     enum { ASKS_FIRST, ASKS_AFTER_MISS, ASKS_BY_OPTION } asks_when : 8; /* spares GET and SET the look at their key (ask.h) */
@@ -222,6 +239,9 @@ struct command {
 /* With a designator in it, a row may leave out its last fields. */
 #define USES(specs) .keys = specs
 #define NO_KEYS USES("")
+#define ORDERED .order = ORDER_ALWAYS
+#define ORDERED_BY(function) .order = ORDER_BY_ARGUMENTS, .order_of = function
+#define ORDERED_BY_OPTIONS(function) .order = ORDER_BY_OPTIONS, .order_of = function
 #define TELLS(event) .events = {event, NULL, 0}
 #define TELLS_TAKING(event) .events = {event, NULL, TELL_TAKES}
 

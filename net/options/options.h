@@ -92,6 +92,12 @@
     X("ask-peers", ASK_PEERS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_AUTO, "match *[Ss][Ee][Ss][Ss]*", 1, 60000, "",         \
       "keys that are looked up on peers after a local miss, with rules as in final-deletes, such as: sess: except *_LOCK match cart:*:items 5; a "   \
       "number limits the wait in milliseconds, which otherwise adapts to the round-trip time; empty: none")                                          \
+    /* Ordered commands */                                                                                                                           \
+    X("local-keys", LOCAL_KEYS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0, "",                                                 \
+      "keys whose commands are never ordered, so each node runs them at once and two may both win: prefixes or match PATTERN, each with any "        \
+      "number of except PATTERN, such as: hits: match *:seen; match * orders nothing; the same on all nodes")                                        \
+    X("sequencer-region", SEQUENCER_REGION, CONFIG_STRING, CONFIG_LIVE, "", 0, 0, "",                                                                \
+      "the region whose members are preferred as the sequencer, which runs ordered commands; empty: any; the same on all nodes")                     \
     /* Caches */                                                                                                                                     \
     X("cache-keys", CACHE_KEYS, CONFIG_KEYS, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE | CONFIG_AUTO, "", 1, 3600000, "",                             \
       "keys that only cache other data, with rules as in final-deletes, such as: wp: except *:lock page: 5000; a write that reaches a member late "  \
@@ -338,6 +344,7 @@
     X("Memory", MAXMEMORY)                          \
     X("SSD", SSD_DIR)                               \
     X("Sessions", FINAL_DELETES)                    \
+    X("Ordered commands", LOCAL_KEYS)               \
     X("Caches", CACHE_KEYS)                         \
     X("Scripts", BUSY_REPLY_THRESHOLD)              \
     X("Security", REQUIREPASS)                      \

@@ -216,6 +216,12 @@ void command_help(struct call *call) {
     buf_fini(&text);
 }
 
+static const char *order_note(const struct command *c) {
+    if (c->order == ORDER_BY_QUEUE) return ". **Ordered** by its commands, or after WATCH";
+    if (c->declares_no_writes) return ". **Ordered**, unless it has the flag no-writes";
+    return c->order_of ? ". **Ordered**, depending on its options" : c->order ? ". **Ordered**" : "";
+}
+
 static void put_group(struct buf *out, const char *group) {
     buf_printf(out, "\n## %s\n\n", group);
     for (size_t i = 0; i < command_count(); i++) {
@@ -223,7 +229,7 @@ static void put_group(struct buf *out, const char *group) {
         if (strcmp(command_group(c), group) != 0 || c->handler == command_help || !c->handler) continue;
         buf_put_str(out, "- `");
         put_usage(out, c->name, c);
-        buf_printf(out, "`: %s\n", c->summary);
+        buf_printf(out, "`: %s%s\n", c->summary, order_note(c));
     }
 }
 
@@ -236,7 +242,10 @@ static bool is_listed(size_t index) {
 
 void command_list_markdown(struct buf *out) {
     buf_put_str(out, "# Commands\n\n`make commands` writes this list from the tables in `net/commands`. Words in capitals are typed as they "
-                     "are, [ ] is optional, and | is a choice.\n`HELP` after the name of a family (CLIENT, CONFIG ...) lists its subcommands.\n");
+                     "are, [ ] is optional, and | is a choice.\n`HELP` after the name of a family (CLIENT, CONFIG ...) lists its subcommands.\n"
+                     "\nAn **ordered** command runs on one node, the home of its keys, unless they are under `local-keys`. All others run on the "
+                     "client's node.\nThe options that make a command ordered are NX, GET, IFEQ and its kin, a bound, and STORE; for ZADD, GEOADD and "
+                     "HSETEX any condition.\nBITFIELD is ordered if it writes, and RESTORE if it lacks REPLACE.\n");
     for (size_t i = 0; i < command_count(); i++)
         if (!is_listed(i)) put_group(out, command_group(command_at(i)));
 }

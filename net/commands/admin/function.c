@@ -375,7 +375,7 @@ static void function_restore(struct call *call) {
 static const struct command rows[] = {
     {"fcall", cmd_fcall, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function of a library", .brings = fcall_brings,
-     .declares_no_writes = fcall_no_writes},
+     .declares_no_writes = fcall_no_writes, ORDERED_BY(order_of_script)},
     {"fcall_ro", cmd_fcall, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "function numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the function", "Call a function that does not write", .brings = fcall_brings},
     {"function", NULL, -2, COMMAND_CLIENT | COMMAND_FAMILY, NO_KEYS, "", "", "7.0.0", "Depends on subcommand.", "Load libraries of functions"},

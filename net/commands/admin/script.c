@@ -605,8 +605,13 @@ static bool has_no_writes_flag(struct bytes body) {
 static bool eval_no_writes(struct call *call) { return has_no_writes_flag(call->argv[1]); }
 
 static bool evalsha_no_writes(struct call *call) {
+    if (call->argv[1].len != SHA_BYTES) return false;
+    const struct compiled *c = interpreter_find_sha(call_interpreter(call), call->argv[1]);
+    if (c) return c->flags & SCRIPT_NO_WRITES;
+    struct script *script = scripts_find(call->session->host->scripts, call->argv[1]);
     struct buf text = {0};
-    bool has = find_text(call, call->argv[1], &text) && has_no_writes_flag(buf_bytes(&text));
+    bool has = (script || find_text(call, call->argv[1], &text)) && has_no_writes_flag(script ? script->body : buf_bytes(&text));
+    if (script) script_drop(script);
     buf_fini(&text);
     return has;
 }
@@ -714,10 +719,10 @@ static void script_kill(struct call *call) { call_kill(call, false); }
 static const struct command rows[] = {
     {"eval", cmd_eval, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "script numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a Lua script", .brings = eval_brings,
-     .declares_no_writes = eval_no_writes},
+     .declares_no_writes = eval_no_writes, ORDERED_BY(order_of_script)},
     {"evalsha", cmd_evalsha, -3, RUNS, USES("RW access update 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "sha1 numkeys [key [key ...]] [arg [arg ...]]", "2.6.0", "Depends on the script", "Run a script that the node knows, by its SHA1", .brings = evalsha_brings,
-     .declares_no_writes = evalsha_no_writes},
+     .declares_no_writes = evalsha_no_writes, ORDERED_BY(order_of_script)},
     {"eval_ro", cmd_eval, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",
      "script numkeys [key [key ...]] [arg [arg ...]]", "7.0.0", "Depends on the script", "Run a Lua script that may not write", .brings = eval_brings},
     {"evalsha_ro", cmd_evalsha, -3, RUNS | COMMAND_READ, USES("RO access 2#0,1,1"), "stale skip_monitor no_mandatory_keys",

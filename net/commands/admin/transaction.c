@@ -289,11 +289,11 @@ static const struct command rows[] = {
     {"multi", cmd_multi, 1, TRANSACTION | COMMAND_QUICK, NO_KEYS, "stale fast allow_busy", "", "1.2.0", "O(1)",
      "Begin a transaction: the next commands wait for EXEC", .import = IMPORT_MULTI, .is_independent = true},
     {"exec", cmd_exec, 1, TRANSACTION | COMMAND_EXECUTES, NO_KEYS, "stale skip_slowlog", "", "1.2.0", "Depends on commands in the transaction",
-     "Run the commands since MULTI, with no other client in between"},
+     "Run the commands since MULTI, with no other client in between", .order = ORDER_BY_QUEUE},
     {"discard", cmd_discard, 1, TRANSACTION, NO_KEYS, "stale fast allow_busy", "", "2.0.0", "O(N) for N commands since MULTI",
      "Forget the commands since MULTI"},
     {"watch", cmd_watch, -2, TRANSACTION, USES("RO exact 1:-1,1,0"), "stale fast allow_busy", "key [key ...]", "2.2.0", "O(1) for every key",
-     "Let the next EXEC do nothing if one of these keys has changed by then", .watches = true, .only_looks = true},
+     "Let the next EXEC do nothing if one of these keys has changed by then", .watches = true, .only_looks = true, ORDERED},
     {"unwatch", cmd_unwatch, 1, COMMAND_CLIENT | COMMAND_LOADING | COMMAND_NO_SCRIPT, NO_KEYS, "stale fast allow_busy", "", "2.2.0", "O(1)",
      "Forget the keys of WATCH", .is_idle_in_multi = true},
 };

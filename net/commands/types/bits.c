@@ -482,18 +482,18 @@ static void describe_bitfield(const struct call *call, struct description *d) {
 
 static const struct command rows[] = {
     {"setbit", cmd_setbit, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW access update 1"), "", "key offset value", "2.2.0", "O(1)",
-     "Set a bit and return the old one", TELLS("setbit"), .edits_string = true},
+     "Set a bit and return the old one", TELLS("setbit"), .edits_string = true, ORDERED},
     {"getbit", cmd_getbit, 3, COMMAND_READ, USES("RO access 1"), "fast", "key offset", "2.2.0", "O(1)", "Get a bit"},
     {"bitcount", cmd_bitcount, -2, COMMAND_READ, USES("RO access 1"), "", "key [start end [BYTE | BIT]]", "2.6.0", "O(N)", "Count the bits that are 1"},
     {"bitpos", cmd_bitpos, -3, COMMAND_READ, USES("RO access 1"), "", "key bit [start [end [BYTE | BIT]]]", "2.8.7", "O(N)",
      "Find the first bit that is 1, or 0"},
     {"bitop", cmd_bitop, -4, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 2;RO access 3:-1,1,0"), "",
      "(AND | OR | XOR | NOT | DIFF | DIFF1 | ANDOR | ONE) destination key [key ...]", "2.6.0", "O(N)", "Combine strings bit by bit, and store the result",
-     .edits_string = true},
+     .edits_string = true, ORDERED},
     {"bitfield", cmd_bitfield, -2, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update variable_flags 1"), "",
      "key [(GET encoding offset | SET encoding offset value | INCRBY encoding offset increment | OVERFLOW (WRAP | SAT | FAIL)) ...]", "3.2.0",
      "O(1) for each field", "Get, set and increase integers of any width inside a string",
-     .describe = describe_bitfield, TELLS("setbit"), .edits_string = true},
+     .describe = describe_bitfield, TELLS("setbit"), .edits_string = true, ORDERED_BY_OPTIONS(order_of_update)},
     {"bitfield_ro", cmd_bitfield_ro, -2, COMMAND_READ, USES("RO access 1"), "fast", "key [GET encoding offset [GET encoding offset ...]]", "6.0.0",
      "O(1) for each GET", "Get integers of any width inside a string"},
 };

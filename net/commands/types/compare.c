@@ -86,6 +86,8 @@ static void describe_delex(const struct call *call, struct description *d) {
     if (call->argc != 4) d->at->flags |= USE_BLIND;
 }
 
+static enum command_order order_of_delex(struct call *call) { return order_if(call->argc == 4); }
+
 static void cmd_delifeq(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
     delete_if(call, &place, COMPARE_EQUAL);
@@ -95,8 +97,9 @@ static const struct command rows[] = {
     {"digest", cmd_digest, 2, COMMAND_READ, USES("RO access 1"), "fast", "key", "8.4.0", "O(N) for the length",
      "Get the hash of a string, for IFDEQ and IFDNE"},
     {"delex", cmd_delex, -2, COMMAND_WRITE, USES("RW delete variable_flags 1"), "fast", "key [" COMPARE_SYNTAX "]", "8.4.0",
-     "O(N) for the length", "Delete a key, if its string meets a condition", .describe = describe_delex, .asks = true},
+     "O(N) for the length", "Delete a key, if its string meets a condition", .describe = describe_delex, .asks = true,
+     ORDERED_BY_OPTIONS(order_of_delex)},
     {"delifeq", cmd_delifeq, 3, COMMAND_WRITE, USES("RM delete 1"), "fast", "key value", "9.0.0", "O(N) for the length",
-     "Delete a key if it has this string", .asks = true},
+     "Delete a key if it has this string", .asks = true, ORDERED},
 };
 COMMAND_TABLE(compare_commands, "string", rows);

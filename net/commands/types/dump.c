@@ -97,11 +97,18 @@ static void cmd_restore(struct call *call) {
     reply_limit_release(call, work);
 }
 
+static enum command_order order_of_restore(struct call *call) {
+    for (size_t i = 4; i < call->argc; i++)
+        if (bytes_is(call->argv[i], "replace")) return ORDER_NEVER;
+    return ORDER_ALWAYS;
+}
+
 static const struct command rows[] = {
     {"dump", cmd_dump, 2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key", "2.6.0", "O(N) for N elements",
      "Get the value at a key as bytes, for RESTORE", .on_leaf = ON_LEAF_UPSTREAM},
     {"restore", cmd_restore, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update 1"), "@dangerous",
      "key ttl serialized-value [REPLACE] [ABSTTL] [IDLETIME seconds] [FREQ frequency]", "2.6.0", "O(N) for N elements, O(N*log(N)) for a sorted set",
-     "Create a key from the bytes that DUMP returned", .events = {"restore", NULL, TELL_WHOLE}, .expiry = {"absttl", .from = 4, .at = 2}},
+     "Create a key from the bytes that DUMP returned", .events = {"restore", NULL, TELL_WHOLE}, .expiry = {"absttl", .from = 4, .at = 2},
+     ORDERED_BY(order_of_restore)},
 };
 COMMAND_TABLE(dump_commands, "generic", rows);

@@ -247,6 +247,18 @@ static bool may_set_all(const struct request *r) {
     return !r->key_condition || (r->place.key != NULL) == (r->key_condition == IF_ANY);
 }
 
+static enum command_order order_of_hsetex(struct call *call) {
+    int64_t count;
+    for (size_t at = 2; at < call->argc; at++) {
+        struct bytes word = call->argv[at];
+        if (bytes_is(word, "nx") || bytes_is(word, "xx") || bytes_is(word, "fnx") || bytes_is(word, "fxx")) return ORDER_ALWAYS;
+        if (!bytes_is(word, "fields")) continue;
+        if (++at == call->argc || !bytes_to_i64(call->argv[at], &count) || (uint64_t)count > call->argc) break;
+        at += 2 * (size_t)count;
+    }
+    return ORDER_NEVER;
+}
+
 static void cmd_hsetex(struct call *call) {
     struct request r = {.at_ms = EXPIRY_NEVER};
     if (!read_options(call, true, &r) || !find_hash(call, &r) || !may_write(call, &r)) return;
@@ -290,9 +302,9 @@ static const struct command rows[] = {
     {"hsetex", cmd_hsetex, -6, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "fast",
      "key [NX|XX] [FNX|FXX] [EX seconds|PX milliseconds|EXAT unix-time-seconds|PXAT unix-time-milliseconds|KEEPTTL] "
      "FIELDS numfields field value [field value ...]", "8.0.0", EACH, "Set fields and their expiries", TELLS_TAKING(NULL),
-     .expiry = {"pxat", .from = 2}},
+     .expiry = {"pxat", .from = 2}, ORDERED_BY_OPTIONS(order_of_hsetex)},
     {"hgetdel", cmd_hgetdel, -5, WRITES, USES("RW access delete 1"), "fast", "key " FIELDS, "8.0.0", "O(N) for N fields",
-     "Get the values of fields, and delete the fields", TELLS_TAKING("hdel"), .asks = true},
+     "Get the values of fields, and delete the fields", TELLS_TAKING("hdel"), .asks = true, ORDERED},
 };
 // clang-format on
 COMMAND_TABLE(field_expiry_commands, "hash", rows);

@@ -503,9 +503,16 @@ static void cmd_georadiusbymember_ro(struct call *call) { around_member(call, RA
 #define SEARCH_WITH "[WITHCOORD] [WITHDIST] [WITHHASH]"
 #define SEARCH_STORE_KEY "[STORE key | STOREDIST key]"
 
+static enum command_order order_of_geoadd(struct call *call) {
+    size_t at = 2;
+    while (at + 1 < call->argc && bytes_is(call->argv[at], "ch")) at++;
+    return order_if(bytes_is(call->argv[at], "nx") || bytes_is(call->argv[at], "xx"));
+}
+
 static const struct command rows[] = {
     {"geoadd", cmd_geoadd, -5, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "",
-     "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]", "3.2.0", "O(log(N)) for each member, of N", "Add places, or move them"},
+     "key [NX | XX] [CH] longitude latitude member [longitude latitude member ...]", "3.2.0", "O(log(N)) for each member, of N", "Add places, or move them",
+     ORDERED_BY_OPTIONS(order_of_geoadd)},
     {"geopos", cmd_geopos, -2, COMMAND_READ, USES("RO access 1"), "", "key [member [member ...]]", "3.2.0", "O(N) for N members given",
      "Get the longitudes and latitudes of places"},
     {"geohash", cmd_geohash, -2, COMMAND_READ, USES("RO access 1"), "", "key [member [member ...]]", "3.2.0", "O(N) for N members given",
@@ -516,18 +523,18 @@ static const struct command rows[] = {
      "Get the places in a circle or in a box"},
     {"geosearchstore", cmd_geosearchstore, -8, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2"), "",
      "destination source " SEARCH_AREA " " SEARCH_COUNT " [STOREDIST]", "6.2.0", SEARCH_COST, "Store the places in a circle or in a box",
-     TELLS("geosearchstore")},
+     TELLS("geosearchstore"), ORDERED},
     {"georadius", cmd_georadius, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RO access 1;OW update result STORE+6;OW update result STOREDIST+6"),
      "", "key longitude latitude radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT " " SEARCH_STORE_KEY, "3.2.0", SEARCH_COST,
      "Get or store the places in a circle (the old form of GEOSEARCH)", .describe = describe_radius, TELLS("georadiusstore"),
-     .outdated = {"6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}},
+     .outdated = {"6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}, ORDERED_BY_OPTIONS(order_of_update)},
     {"georadius_ro", cmd_georadius_ro, -6, COMMAND_READ, USES("RO access 1"), "",
      "key longitude latitude radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT, "3.2.10", SEARCH_COST,
      "Get the places in a circle (the old form of GEOSEARCH)", .outdated = {"6.2.0", "GEOSEARCH"}},
     {"georadiusbymember", cmd_georadiusbymember, -5, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RO access 1;OW update result STORE+5;OW update result STOREDIST+5"),
      "", "key member radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT " " SEARCH_STORE_KEY, "3.2.0", SEARCH_COST,
      "Get or store the places around a member (the old form of GEOSEARCH)", .describe = describe_radius, TELLS("georadiusstore"),
-     .outdated = {"6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}},
+     .outdated = {"6.2.0", "GEOSEARCH and GEOSEARCHSTORE"}, ORDERED_BY_OPTIONS(order_of_update)},
     {"georadiusbymember_ro", cmd_georadiusbymember_ro, -5, COMMAND_READ, USES("RO access 1"), "",
      "key member radius (M | KM | FT | MI) " SEARCH_WITH " " SEARCH_COUNT, "3.2.10", SEARCH_COST, "Get the places around a member (the old form of GEOSEARCH)",
      .outdated = {"6.2.0", "GEOSEARCH"}},

@@ -181,7 +181,7 @@ static const struct command rows[] = {
     {"hmset", cmd_hmset, -4, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast", "key field value [field value ...]", "2.0.0",
      "O(N) for N fields", "Set fields of a hash (the old name of HSET)", .outdated = {"4.0.0", "HSET"}, PARTIAL(KEY_HASH, partial_exact)},
     {"hsetnx", cmd_hsetnx, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key field value", "2.0.0", "O(1)", "Set a field unless it exists",
-     PARTIAL(KEY_HASH, partial_exact)},
+     PARTIAL(KEY_HASH, partial_exact), ORDERED},
     {"hget", cmd_hget, 3, COMMAND_READ | COMMAND_QUICK, USES("RO access 1"), "fast", "key field", "2.0.0", "O(1)", "Get the value of a field",
      PARTIAL(KEY_HASH, partial_named), .shares = SHARES_ANY},
     {"hmget", cmd_hmget, -3, COMMAND_READ, USES("RO access 1"), "fast", "key field [field ...]", "2.0.0", "O(N) for N fields", "Get the values of many fields",

@@ -156,9 +156,16 @@ static void describe_increx(const struct call *call, struct description *d) {
         if (bytes_is(call->argv[i], "byfloat")) d->events.first = "incrbyfloat";
 }
 
+static enum command_order order_of_increx(struct call *call) {
+    for (size_t i = 2; i < call->argc; i++)
+        if (bytes_is(call->argv[i], "lbound") || bytes_is(call->argv[i], "ubound")) return ORDER_ALWAYS;
+    return ORDER_NEVER;
+}
+
 static const struct command rows[] = {
     {"increx", cmd_increx, -2, COMMAND_WRITE | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast",
      "key [BYFLOAT float | BYINT integer] [SATURATE] [LBOUND lowerbound] [UBOUND upperbound] [" STRING_EXPIRY_SYNTAX " | PERSIST] [ENX]",
-     "8.8.0", "O(1)", "Add to a counter within bounds, and set when it expires", .describe = describe_increx, TELLS("incrby")},
+     "8.8.0", "O(1)", "Add to a counter within bounds, and set when it expires", .describe = describe_increx, TELLS("incrby"),
+     ORDERED_BY_OPTIONS(order_of_increx)},
 };
 COMMAND_TABLE(increx_commands, "string", rows);

@@ -218,6 +218,6 @@ static void cmd_xcfgset(struct call *call) {
 static const struct command rows[] = {
     {"xcfgset", cmd_xcfgset, -2, COMMAND_WRITE | COMMAND_NO_NUMBER, USES("RW update 1"), "fast",
      "key [IDMP-DURATION seconds] [IDMP-MAXSIZE count]", "8.6.0", "O(N*log(N)) for N messages that are remembered",
-     "Set for how long a stream remembers the messages of XADD IDMP, and how many of each producer"},
+     "Set for how long a stream remembers the messages of XADD IDMP, and how many of each producer", ORDERED},
 };
 COMMAND_TABLE(producer_commands, "stream", rows);

@@ -219,7 +219,7 @@ COMMAND_TABLE(random_zset_commands, "sorted-set", zset_rows);
 
 static const struct command set_rows[] = {
     {"spop", cmd_spop, -2, COMMAND_WRITE, USES("RW access delete takes_counted 1"), "fast nondeterministic_output", "key [count]", "1.0.0",
-     "O(N) for N members returned", "Remove and return random members", TELLS_TAKING("spop")},
+     "O(N) for N members returned", "Remove and return random members", TELLS_TAKING("spop"), ORDERED},
     {"srandmember", cmd_srandmember, -2, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key [count]", "1.0.0", "O(N) for N members returned",
      "Get random members"},
 };

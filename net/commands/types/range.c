@@ -187,7 +187,7 @@ static const struct command rows[] = {
     {"substr", cmd_getrange, 4, COMMAND_READ, USES("RO access 1"), "", "key start end", "1.0.0", "O(N) for the length of the part",
      "Get a part of a string (the old name of GETRANGE)", .outdated = {"2.0.0", "GETRANGE"}},
     {"setrange", cmd_setrange, 4, COMMAND_WRITE | COMMAND_ADDS, USES("RW update 1"), "", "key offset value", "2.2.0", "O(N) for the new length",
-     "Overwrite a part of a string", TELLS("setrange"), .edits_string = true},
+     "Overwrite a part of a string", TELLS("setrange"), .edits_string = true, ORDERED},
     {"lcs", cmd_lcs, -3, COMMAND_READ, USES("RO access exact 1:1,1,0"), "", "key1 key2 [LEN] [IDX] [MINMATCHLEN len] [WITHMATCHLEN]", "7.0.0",
      "O(N*M) for strings of N and M bytes", "Find the longest common subsequence of two strings"},
 };

@@ -96,7 +96,7 @@ static const struct command rows[] = {
      "Check which of the members exist", PARTIAL(KEY_SET, partial_named)},
     {"scard", cmd_scard, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "1.0.0", "O(1)", "Count the members", .shares = SHARES_ANY},
     {"smove", cmd_smove, 4, COMMAND_WRITE, USES("RW access delete takes_one 1;RW insert 2"), "fast", "source destination member", "1.0.0", "O(1)",
-     "Move a member to another set", .events = {"srem", "sadd", TELL_TAKES | TELL_PAIR}},
+     "Move a member to another set", .events = {"srem", "sadd", TELL_TAKES | TELL_PAIR}, ORDERED},
     {"sscan", cmd_sscan, -3, COMMAND_READ, USES("RO access 1"), "nondeterministic_output", "key cursor [MATCH pattern] [COUNT count]", "2.8.0",
      "O(1) a call, O(N) for all N members", "Get the members, some at a time", .on_leaf = ON_LEAF_UPSTREAM},
 };

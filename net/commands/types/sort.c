@@ -337,7 +337,7 @@ static const struct command rows[] = {
     {"sort", cmd_sort, -2, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("RO access 1;RO access ?;OW update result ?"),
      "@set @sortedset @list @dangerous -@keyspace", "key " SORT_OPTIONS " [STORE destination]", "1.0.0", SORT_COST,
      "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort,
-     .events = {"sortstore", NULL, TELL_AS_LIST}},
+     .events = {"sortstore", NULL, TELL_AS_LIST}, ORDERED_BY_OPTIONS(order_of_update)},
     {"sort_ro", cmd_sort, -2, COMMAND_READ, USES("RO access 1;RO access ?"), "@set @sortedset @list @dangerous -@keyspace", "key " SORT_OPTIONS, "7.0.0",
      SORT_COST, "Sort the elements of a list, a set or a sorted set, also by the values of other keys", .describe = describe_sort,
      .on_leaf = ON_LEAF_UPSTREAM},

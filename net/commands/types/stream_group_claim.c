@@ -387,12 +387,12 @@ static const struct command rows[] = {
      .on_leaf = ON_LEAF_UPSTREAM},
     {"xclaim", cmd_xclaim, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW update 1"), "fast nondeterministic_output",
      "key group consumer min-idle-time id [id ...] [IDLE ms] [TIME unix-time-milliseconds] [RETRYCOUNT count] [FORCE] [JUSTID] [LASTID id]", "5.0.0",
-     "O(log(N)) for each id", "Give pending entries to another consumer"},
+     "O(log(N)) for each id", "Give pending entries to another consumer", ORDERED},
     {"xautoclaim", cmd_xautoclaim, -6, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW delete 1"), "fast nondeterministic_output",
      "key group consumer min-idle-time start [COUNT count] [JUSTID]", "6.2.0", "O(log(N)) for each entry",
-     "Give entries to another consumer that have been pending for long"},
+     "Give entries to another consumer that have been pending for long", ORDERED},
     {"xnack", cmd_xnack, -7, COMMAND_WRITE, USES("RW update 1"), "fast",
      "key group (SILENT | FAIL | FATAL) IDS numids id [id ...] [RETRYCOUNT count] [FORCE]", "8.8.0", "O(log(N)) for each id",
-     "Release pending entries, so that any consumer can claim them at once"},
+     "Release pending entries, so that any consumer can claim them at once", ORDERED},
 };
 COMMAND_TABLE(group_claim_commands, "stream", rows);

@@ -392,6 +392,6 @@ static const struct command rows[] = {
     {"xreadgroup", cmd_xreadgroup, -7, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_WAITS, USES("RO access STREAMS+4:-1,1,2"), "",
      "GROUP group consumer [COUNT count] [BLOCK milliseconds] [CLAIM min-idle-time] [NOACK] STREAMS key [key ...] id [id ...]", "5.0.0",
      "O(log(N)+M) for each stream with M entries returned, and with CLAIM O(P) for P pending entries", "Get entries that no other consumer of the group gets, or wait for some",
-     .describe = describe_streams, PARTIAL(KEY_STREAM, partial_delayed)},
+     .describe = describe_streams, PARTIAL(KEY_STREAM, partial_delayed), ORDERED},
 };
 COMMAND_TABLE(group_read_commands, "stream", rows);

@@ -156,9 +156,9 @@ static void cmd_xackdel(struct call *call) { remove_named(call, true); }
 
 static const struct command rows[] = {
     {"xdelex", cmd_xdelex, -5, COMMAND_WRITE, USES("RW delete 1"), "fast", "key " REFS_SYNTAX " IDS numids id [id ...]", "8.2.0",
-     "O(log(N)) for each id and group", "Remove entries from a stream, with regard to its consumer groups", TELLS("xdel")},
+     "O(log(N)) for each id and group", "Remove entries from a stream, with regard to its consumer groups", TELLS("xdel"), ORDERED},
     {"xackdel", cmd_xackdel, -6, COMMAND_WRITE | COMMAND_NO_NUMBER, USES("RW update delete 1"), "fast",
      "key group " REFS_SYNTAX " IDS numids id [id ...]", "8.2.0", "O(log(N)) for each id and group",
-     "Acknowledge entries, and remove them from the stream", TELLS("xdel")},
+     "Acknowledge entries, and remove them from the stream", TELLS("xdel"), ORDERED},
 };
 COMMAND_TABLE(group_refs_commands, "stream", rows);

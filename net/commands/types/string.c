@@ -152,6 +152,13 @@ static void describe_set(const struct call *call, struct description *d) {
     if (good && (o.xx || o.keep_ttl || o.comparison)) d->at->flags |= USE_ASKS;
 }
 
+/* XX stays local: a session is saved by it, and it grants nothing. */
+static enum command_order order_of_set(struct call *call) {
+    struct set_options o = {0};
+    if (!parse_options(call, 3, false, &o)) return ORDER_NEVER;
+    return o.nx ? ORDER_UNLESS_CACHE : order_if(o.get || o.comparison);
+}
+
 static void store_text(struct call *call, struct place *place, struct bytes value, const struct set_options *o) {
     if (o->unit) shard_set_until(place->shard, place->ref, value, o->at_ms, call->now_ms);
     else shard_set(place->shard, place->ref, value, o->keep_ttl, call->now_ms);
@@ -332,6 +339,12 @@ static void describe_msetex(const struct call *call, struct description *d) {
     for (size_t i = 0; i < d->count; i++) d->at[i].flags |= asks ? USE_EXISTS : USE_BLIND;
 }
 
+static enum command_order order_of_msetex(struct call *call) {
+    struct set_options o = {0};
+    size_t end;
+    return order_if(!parse_msetex(call, &end, &o) && o.nx);
+}
+
 /* True if NX or XX holds for all keys in front of argv[end]. */
 static bool all_fit(struct call *call, size_t end, const struct set_options *o) {
     for (size_t i = 2; i < end && (o->nx || o->xx); i += 2) {
@@ -423,16 +436,17 @@ static const struct command rows[] = {
     {"set", cmd_set, -3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update variable_flags blind 1"), "",
      "key value [NX | XX | " COMPARE_SYNTAX "] [GET] [" STRING_EXPIRY_SYNTAX " | KEEPTTL] [LEASE lease] [TAG tag [tag ...]]",
      "1.0.0", "O(1)", "Set a string, with conditions and an expiry", .describe = describe_set, .expiry = {"pxat", .from = 3},
-     .asks_when = ASKS_BY_OPTION},
+     .asks_when = ASKS_BY_OPTION, .order = ORDER_BY_SET_OPTIONS, .order_of = order_of_set},
     {"setnx", cmd_setnx, 3, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("OW insert exists 1"), "fast", "key value", "1.0.0", "O(1)",
-     "Set a string unless the key exists", .outdated = {"2.6.12", "SET key value NX"}},
+     "Set a string unless the key exists", .outdated = {"2.6.12", "SET key value NX"}, .order = ORDER_UNLESS_CACHE},
     {"setex", cmd_setex, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1"), "", "key seconds value", "2.0.0",
      "O(1)", "Set a string that expires after seconds", .outdated = {"2.6.12", "SET key value EX seconds"}},
     {"psetex", cmd_psetex, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("OW update blind 1"), "", "key milliseconds value",
      "2.6.0", "O(1)", "Set a string that expires after milliseconds", .outdated = {"2.6.12", "SET key value PX milliseconds"}},
     {"getset", cmd_getset, 3, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key value", "1.0.0",
-     "O(1)", "Set a string and return the old one", .outdated = {"6.2.0", "SET key value GET"}},
-    {"getdel", cmd_getdel, 2, COMMAND_WRITE | COMMAND_LOOKS, USES("RW access delete 1"), "fast", "key", "6.2.0", "O(1)", "Return a string and delete its key", .asks = true},
+     "O(1)", "Set a string and return the old one", .outdated = {"6.2.0", "SET key value GET"}, ORDERED},
+    {"getdel", cmd_getdel, 2, COMMAND_WRITE | COMMAND_LOOKS, USES("RW access delete 1"), "fast", "key", "6.2.0", "O(1)", "Return a string and delete its key", .asks = true,
+     ORDERED},
     {"getex", cmd_getex, -2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_LOOKS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast",
      "key [EX seconds | PX milliseconds | EXAT unix-time-seconds | PXAT unix-time-milliseconds | PERSIST]", "6.2.0", "O(1)",
      "Get a string and set when it expires", .asks = true, .removes = REMOVES_BY_OPTION},
@@ -442,12 +456,13 @@ static const struct command rows[] = {
      "request_policy:multi_shard response_policy:all_succeeded", "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings at once",
      .split = SPLIT_OK},
     {"msetnx", cmd_msetnx, -3, COMMAND_WRITE | COMMAND_ADDS, USES("OW insert exists 1:-1,2,0"), "",
-     "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings unless one of the keys exists"},
+     "key value [key value ...]", "1.0.1", "O(N) for N keys", "Set many strings unless one of the keys exists", ORDERED},
     {"msetex", cmd_msetex, -4, COMMAND_WRITE | COMMAND_ADDS, USES("OW update 1#0,1,2"), "request_policy:multi_shard response_policy:all_succeeded",
      "numkeys key value [key value ...] [NX | XX] [" STRING_EXPIRY_SYNTAX " | KEEPTTL]", "8.4.0", "O(N) for N keys",
-     "Set many strings, with a condition and an expiry", .describe = describe_msetex, .expiry = {"pxat", .from = 2}},
+     "Set many strings, with a condition and an expiry", .describe = describe_msetex, .expiry = {"pxat", .from = 2},
+     ORDERED_BY_OPTIONS(order_of_msetex)},
     {"append", cmd_append, 3, COMMAND_WRITE | COMMAND_ADDS, USES("RW insert 1"), "fast", "key value", "2.0.0", "O(N) for the appended bytes", "Append to a string",
-     TELLS("append"), .edits_string = true},
+     TELLS("append"), .edits_string = true, ORDERED},
     {"strlen", cmd_strlen, 2, COMMAND_READ, USES("RO 1"), "fast", "key", "2.2.0", "O(1)", "Get the length of a string", .shares = SHARES_ANY},
     {"incr", cmd_incr, 2, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW access update 1"), "fast", "key", "1.0.0", "O(1)", "Add one to a counter",
      TELLS("incrby")},

@@ -556,13 +556,21 @@ static void describe_zadd(const struct call *call, struct description *d) {
     if (o.incr) d->events.first = "zincr";
 }
 
+static enum command_order order_of_zadd(struct call *call) {
+    struct zadd_options o = {0};
+    bool *set;
+    for (size_t i = 2; i < call->argc && (set = zadd_option(&o, call->argv[i])); i++) *set = true;
+    return order_if(o.nx || o.xx || o.gt || o.lt);
+}
+
 #define WAITS (COMMAND_WRITE | COMMAND_CLIENT | COMMAND_WAITS)
 #define RANGE_COST "O(log(N)+M) for N members, of which M are in the range"
 
 static const struct command rows[] = {
     {"zadd", cmd_zadd, -4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS, USES("RW update 1"), "fast",
      "key [NX | XX] [GT | LT] [CH] [INCR] score member [score member ...]", "1.2.0", "O(log(N)) for each member, of N",
-     "Add members with scores, or change their scores", .describe = describe_zadd, TELLS("zadd"), PARTIAL(KEY_ZSET, partial_named)},
+     "Add members with scores, or change their scores", .describe = describe_zadd, TELLS("zadd"), PARTIAL(KEY_ZSET, partial_named),
+     ORDERED_BY_OPTIONS(order_of_zadd)},
     {"zincrby", cmd_zincrby, 4, COMMAND_WRITE | COMMAND_QUICK | COMMAND_ADDS | COMMAND_NO_NUMBER, USES("RW access update 1"), "fast", "key increment member",
      "1.2.0", "O(log(N)) for N members", "Add to the score of a member", TELLS("zincr"), PARTIAL(KEY_ZSET, partial_named)},
     {"zrem", cmd_zrem, -3, COMMAND_WRITE, USES("RW delete takes_named 1"), "fast", "key member [member ...]", "1.2.0", "O(log(N)) for each member, of N",
@@ -595,25 +603,27 @@ static const struct command rows[] = {
     {"zrevrangebylex", cmd_zrevrangebylex, -4, COMMAND_READ, USES("RO access 1"), "", "key max min [LIMIT offset count]", "2.8.9", RANGE_COST,
      "Get the members with names in a range, the last name first", .outdated = {"6.2.0", "ZRANGE with REV and BYLEX"}},
     {"zrangestore", cmd_zrangestore, -5, COMMAND_WRITE | COMMAND_LOOKS | COMMAND_ADDS, USES("OW update result 1;RO access 2"), "",
-     "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]", "6.2.0", RANGE_COST, "Store the members in a range", TELLS("zrangestore")},
+     "dst src min max [BYSCORE | BYLEX] [REV] [LIMIT offset count]", "6.2.0", RANGE_COST, "Store the members in a range", TELLS("zrangestore"),
+     ORDERED},
     {"zremrangebyrank", cmd_zremrangebyrank, 4, COMMAND_WRITE, USES("RW delete takes_any 1"), "", "key start stop", "2.0.0", RANGE_COST,
-     "Remove the members in a range of ranks", TELLS_TAKING("zremrangebyrank")},
+     "Remove the members in a range of ranks", TELLS_TAKING("zremrangebyrank"), ORDERED},
     {"zremrangebyscore", cmd_zremrangebyscore, 4, COMMAND_WRITE, USES("RW delete takes_any 1"), "", "key min max", "1.2.0", RANGE_COST,
      "Remove the members with scores in a range", TELLS_TAKING("zremrangebyscore")},
     {"zremrangebylex", cmd_zremrangebylex, 4, COMMAND_WRITE, USES("RW delete takes_any 1"), "", "key min max", "2.8.9", RANGE_COST,
      "Remove the members with names in a range", TELLS_TAKING("zremrangebylex")},
     {"zpopmin", cmd_zpopmin, -2, COMMAND_WRITE, USES("RW access delete takes_counted 1"), "fast", "key [count]", "5.0.0", "O(log(N)*M) for M of N members",
-     "Take the members with the lowest scores", TELLS_TAKING("zpopmin")},
+     "Take the members with the lowest scores", TELLS_TAKING("zpopmin"), ORDERED},
     {"zpopmax", cmd_zpopmax, -2, COMMAND_WRITE, USES("RW access delete takes_counted 1"), "fast", "key [count]", "5.0.0", "O(log(N)*M) for M of N members",
-     "Take the members with the highest scores", TELLS_TAKING("zpopmax")},
+     "Take the members with the highest scores", TELLS_TAKING("zpopmax"), ORDERED},
     {"zmpop", cmd_zmpop, -4, COMMAND_WRITE, USES("RW access delete takes_any 1#0,1,1"), "", "numkeys key [key ...] (MIN | MAX) [COUNT count]", "7.0.0",
-     "O(K)+O(log(N)*M) for K keys, M of N members", "Take members from the first sorted set that has any", .describe = describe_zmpop, TELLS_TAKING("zpopmax")},
+     "O(K)+O(log(N)*M) for K keys, M of N members", "Take members from the first sorted set that has any", .describe = describe_zmpop, TELLS_TAKING("zpopmax"),
+     ORDERED},
     {"bzpopmin", cmd_bzpopmin, -3, WAITS, USES("RW access delete takes_one 1:-2,1,0"), "fast", "key [key ...] timeout", "5.0.0",
-     "O(log(N)) for N members", "Take the member with the lowest score, or wait for one", TELLS_TAKING("zpopmin")},
+     "O(log(N)) for N members", "Take the member with the lowest score, or wait for one", TELLS_TAKING("zpopmin"), ORDERED},
     {"bzpopmax", cmd_bzpopmax, -3, WAITS, USES("RW access delete takes_one 1:-2,1,0"), "fast", "key [key ...] timeout", "5.0.0",
-     "O(log(N)) for N members", "Take the member with the highest score, or wait for one", TELLS_TAKING("zpopmax")},
+     "O(log(N)) for N members", "Take the member with the highest score, or wait for one", TELLS_TAKING("zpopmax"), ORDERED},
     {"bzmpop", cmd_bzmpop, -5, WAITS, USES("RW access delete takes_any 2#0,1,1"), "", "timeout numkeys key [key ...] (MIN | MAX) [COUNT count]", "7.0.0",
      "O(K)+O(log(N)*M) for K keys, M of N members", "Take members from the first sorted set that has any, or wait for one", .describe = describe_zmpop,
-     TELLS_TAKING("zpopmax")},
+     TELLS_TAKING("zpopmax"), ORDERED},
 };
 COMMAND_TABLE(zset_commands, "sorted-set", rows);

@@ -109,6 +109,8 @@ void meta_set(struct call *call);
 void meta_delete(struct call *call);
 void meta_count(struct call *call);
 void meta_examine(struct call *call);
+enum command_order meta_order_of_set(struct call *call);
+enum command_order meta_order_of_cas(struct call *call); /* of md and ma */
 void memcached_flush_all(struct call *call);
 void memcached_login(struct call *call);
 void memcached_stats(struct call *call);

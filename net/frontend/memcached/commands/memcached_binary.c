@@ -242,3 +242,6 @@ void packet_login(struct call *call) {
     if (result == LOG_IN_DONE) reply(call, (struct packet_reply){.value = bytes_str("Authenticated")});
     if (result == LOG_IN_WRONG) resp_error(call->out, "CLIENT_ERROR Auth failure.");
 }
+
+enum command_order packet_order_of_cas(struct call *call) { return order_if(packet_cas(header_of(call))); }
+enum command_order packet_order_of_add(struct call *call) { return packet_cas(header_of(call)) ? ORDER_ALWAYS : ORDER_UNLESS_CACHE; }

@@ -88,5 +88,7 @@ void packet_version(struct call *call);
 void packet_noop(struct call *call);
 void packet_list_mechanisms(struct call *call);
 void packet_login(struct call *call);
+enum command_order packet_order_of_cas(struct call *call); /* ordered if the request has a cas */
+enum command_order packet_order_of_add(struct call *call);
 
 #endif

@@ -78,6 +78,16 @@ static struct request request_of(struct call *call, size_t first_flag) {
 
 static bool has(const struct request *r, char letter) { return meta_has(&r->meta, letter); }
 
+enum command_order meta_order_of_set(struct call *call) {
+    struct request r = request_of(call, 4);
+    return has(&r, 'C') || is_one_of(r.meta.mode, "AP") ? ORDER_ALWAYS : r.meta.mode == 'E' ? ORDER_UNLESS_CACHE : ORDER_NEVER;
+}
+
+enum command_order meta_order_of_cas(struct call *call) {
+    struct request r = request_of(call, 2);
+    return order_if(has(&r, 'C'));
+}
+
 static void put_key(const struct request *r) {
     char text[sodium_base64_ENCODED_LEN(MEMCACHED_KEY_BYTES_MAX, sodium_base64_VARIANT_ORIGINAL)];
     struct bytes key = r->call->argv[1];
