@@ -93,9 +93,14 @@ def test_a_cluster_starts_grows_and_gets_new_certificates(tmp_path):
         until(lambda: certificate(eu) != old)
 
 
+def test_a_library_with_locks_needs_no_voters(tmp_path):
+    init(tmp_path, "eu=10.0.0.1", "us=10.1.0.1", "--sessions", "php-locks")
+    assert not re.search(r"(?m)^(voter|decided)", "".join(path.read_text() for path in tmp_path.rglob("*.conf")))
+
+
 @pytest.mark.long
-def test_a_library_with_locks_gets_its_voters(tmp_path):
-    with Written(tmp_path / "shop", f"eu={EU},{US}", f"ap={AP}", "--cache", "rails") as shop:
+def test_decided_keys_get_their_voters(tmp_path):
+    with Written(tmp_path / "shop", f"eu={EU},{US}", f"ap={AP}", "--cache", "rails", "--decided-keys", "rails:lock:") as shop:
         shop.follow(shop.steps)
         admin = shop.client(EU)
         until(lambda: admin.info("decided")["decided_voters_up"] == 3 and admin.info("decided")["decided_available"], 60)

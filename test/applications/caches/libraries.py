@@ -28,7 +28,7 @@ class Library:
         *self.options, policy = section.options
         self.policy, = re.fullmatch(r"maxmemory-policy (.+)", policy).groups()
         (self.acl,), settings = section.code("ACL"), section.code("Settings")
-        self.has_lock = "is decided" in section.item("Locks")
+        self.has_lock = "is ordered" in section.item("Locks")
         source = "".join(path.read_text() for path in (SITES / self.site, *SITES.glob(self.site + "/**/*")) if path.is_file())
         unused = [setting for setting in settings if setting not in source]
         assert not unused, f"{self.site} lacks settings that {PAGE.name} names: {unused}"
