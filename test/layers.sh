@@ -57,7 +57,7 @@ net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients ne
 net/decided: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/routing net/decided/ net/options net/reply
 
 net/commands/types: core lattice/ gossip/ persist/rdb net/node/ net/script net/clients net/engine net/routing net/groups/global_facts.h net/metrics.h net/options net/tools/doctor/signs.h
-net/frontend/memcached/commands: core lattice/ net/clients net/engine net/commands/types net/options net/metrics.h net/tools/doctor/signs.h
+net/frontend/memcached/commands: core lattice/ net/clients net/engine net/commands/types net/options net/metrics.h
 net/tools/backup/commands: core gossip/ persist/backup persist/rdb net/clients net/engine net/routing net/options
 net/frontend/tls: core net/clients net/frontend/server net/options
 net/peers: core net/dial net/node/

@@ -277,9 +277,10 @@
       "port for the dashboard, /metrics for Prometheus, and /healthz and /readyz for load balancers; 0: none")                                       \
     X("http-bind", HTTP_BIND, CONFIG_STRING, 0, "127.0.0.1", 0, 0, "", "IP address of http-port; 0.0.0.0 for all of IPv4, :: for all")               \
     X("doctor-accept", DOCTOR_ACCEPT, CONFIG_STRING, CONFIG_WORDS | CONFIG_LIST | CONFIG_LIVE, "", 0, 0,                                             \
-      "merged_locks|merged_queues|undone_logouts|unsaved_data|unloaded_files|short_waits|voters_in_one_region|memory_limit|cross_slot|"              \
-      "revoked_writes|small_member|large_shards|stale_caches|lost_updates",                                                                          \
-      "kinds of findings that ANNEAL DOCTOR, the log file, the dashboard and the metrics leave out, such as: merged_queues unsaved_data")            \
+      "undone_logouts|unsaved_data|unloaded_files|short_waits|voters_in_one_region|memory_limit|cross_slot|revoked_writes|small_member|"             \
+      "large_shards|stale_caches|lost_updates|merged_locks|merged_queues",                                                                           \
+      "kinds of findings that ANNEAL DOCTOR, the log file, the dashboard and the metrics leave out, such as: lost_updates unsaved_data; "            \
+      "merged_locks and merged_queues are findings of 0.5.0, and have no effect")                                                                    \
     X("slowlog-log-slower-than", SLOWLOG_LOG_SLOWER_THAN, CONFIG_INTEGER, CONFIG_LIVE, "10000", -1, INT64_MAX, "",                                   \
       "SLOWLOG keeps commands that took at least this many microseconds; -1: none")                                                                  \
     X("slowlog-max-len", SLOWLOG_MAX_LEN, CONFIG_INTEGER, CONFIG_LIVE, "128", 0, INT64_MAX, "", "how many commands SLOWLOG keeps")                   \

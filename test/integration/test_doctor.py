@@ -1,7 +1,5 @@
 """ANNEAL DOCTOR on real nodes: each finding's lines end it, and the harm too. test/unit/net_doctor.c has the signs and patterns."""
-import contextlib
 import pathlib
-import socket
 
 import pytest
 import redis
@@ -32,50 +30,24 @@ def restart_with(cluster, i, lines):
     cluster.start(i, *(word for line in lines for word in ("--" + line).split(" ", 1)))
 
 
-@contextlib.contextmanager
-def partition(clients):
-    agree(clients)
-    for c in clients:
-        c.execute_command("DEBUG", "GOSSIP", "PAUSE")
-    yield
-    for c in clients:
-        c.execute_command("DEBUG", "GOSSIP", "RESUME")
-    agree(clients)
-
-
-def test_locks_and_queues_show_everywhere_until_their_lines_decide_them():
-    with Web(2, "--appendonly", "yes", *PATIENT, memcached=True) as cluster:
+def test_findings_show_everywhere_until_their_line_is_set():
+    with Web(2, "--appendonly", "yes") as cluster:
         a, b = clients = [client(cluster, i) for i in range(2)]
         connected(clients)
-        a.rpush("mail:secret7", "one", "two")
-        with partition(clients):
-            assert [c.set("lock:secret7", "me", nx=True) for c in clients] == [True, True]
-            assert [c.blpop("mail:secret7")[1] for c in clients] == ["one", "one"]
-        until(lambda: "\nanneal_doctor_findings 2\n" in get(cluster.http[0], "/metrics")[2])
-        lines = ["decided-keys lock: mail:", "voter yes", "voters 2"]
-        assert findings(a) == {"merged_locks": lines, "merged_queues": lines}
+        a.mset({f"{prefix}:cache:secret{n}": "row" for prefix in ("blog", "shop") for n in range(3)})
+        agree(clients)
+        line, = findings(a)["stale_caches"]
+        assert line.startswith("cache-keys ") and "blog:cache: " in line and "shop:cache: " in line
+        assert "\nanneal_doctor_findings 2\n" in get(cluster.http[0], "/metrics")[2]
         shown, log = state(cluster.http[0])["findings"], cluster.nodes[0].output()
-        assert [finding["lines"].splitlines() for finding in shown] == [lines, lines]
-        assert log.count("doctor: ") == 2 and "; ".join(lines) in log and "secret" not in log + str(shown)
-        b.execute_command("ACL", "SETUSER", "default", "-@admin")
+        assert [finding["lines"].splitlines() for finding in shown] == [[line], [line]]
+        assert log.count("doctor: ") == 2 and "secret" not in log + str(shown)
+        assert findings(b)
+        b.execute_command("ACL", "SETUSER", "default", "-anneal|doctor")
         until(lambda: state(cluster.http[1])["finding_count"] == 2)
         assert state(cluster.http[1])["findings"] == []
         pytest.raises(redis.exceptions.NoPermissionError, findings, b)
-
-        for i in range(2):
-            restart_with(cluster, i, lines)
-        settled(clients, 2)
-        assert [retried(c.setnx, "lock:8", "me") for c in clients] == [True, False]
-        assert [retried(c.lpop, "mail:secret7") for c in clients] == ["two", None]
-        assert findings(a) == findings(b) == {}
-
-        with socket.create_connection(("127.0.0.1", cluster.memcached[0])) as s:
-            s.sendall(b"add 7f3a_LOCK 0 600 1\r\n1\r\n")
-            assert s.recv(100) == b"STORED\r\n"
-        client(cluster, 0, db=3).brpop("celery", 0.01)
-        found = findings(a)
-        assert found == {"merged_locks": ["decided-keys lock: mail: match *_LOCK"], "merged_queues": ["decided-databases 3"]}
-        set_lines(clients, sum(found.values(), []))
+        set_lines(clients, [line])
         until(lambda: a.info("doctor")["doctor_findings"] == 0)
 
 
@@ -123,7 +95,6 @@ def test_requests_across_groups_work_with_their_lines():
     with grouped("ab", "--voters", "1", *PATIENT, own={0: ["--voter", "yes"]}) as (_, clients):
         c, keys = clients[0], [key_in(i, 2, "cart:") for i in range(2)]
         c.mget(keys)
-        c.set(key_in(0, 2, "lock:"), "me", nx=True)  # its group has one node
         assert findings(c) == {}
         requests = {"split-transactions yes": lambda: c.pipeline().sadd(keys[0], 1).sadd(keys[1], 2).execute(),
                     "decided-keys cart:": lambda: c.sunion(keys)}

@@ -34,8 +34,8 @@ def test_risks_of_a_leafs_clients_are_findings_of_its_member(site):
     assert all(leaf.client.mget(sessions))
     assert b"no findings" in leaf.client.execute_command("ANNEAL", "DOCTOR")
     member = connect(cluster.ports[0])
-    until(lambda: leaf.client.delete("lock:7") + leaf.client.setnx("lock:7", "anna")
-          and b"decided-keys lock:" in member.execute_command("ANNEAL", "DOCTOR"))
+    until(lambda: leaf.client.sunionstore("cart:1", "cart:2", "cart:3") == 0
+          and b"slots with keys like cart:*" in member.execute_command("ANNEAL", "DOCTOR"))
 
 
 def test_the_list_of_leaves_needs_its_permission(site):

@@ -1,6 +1,6 @@
 """Judges the findings of ANNEAL DOCTOR by the log files, which have those of every process.
 
-The applications decide their locks and queues, and make their logouts final. So only a plan's options give cause for a finding,
+The applications make their logouts final. So only a plan's options give cause for a finding,
 and backups.py, which writes revoked keys to see that they stay revoked. Some applications also overwrite a key from several nodes."""
 import re
 

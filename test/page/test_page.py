@@ -53,12 +53,13 @@ def test_a_finding_shows_with_its_lines_until_it_ends():
     with Web(2) as cluster, Browser(390, 844, phone=True) as browser:
         clients = [redis.Redis(port=port) for port in cluster.ports]
         connected(clients)
-        clients[0].setnx("lock:7", "anna")
+        clients[0].mset({f"wp:posts:{n}": "row" for n in range(3)})
+        clients[0].execute_command("ANNEAL", "DOCTOR")
         browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
-        browser.until("return document.body.innerText.includes('decided-keys lock:\\nvoter yes')")
+        browser.until("return document.body.innerText.includes('cache-keys wp: except')")
         is_shown(browser)
         picture(browser, "finding")
-        clients[0].config_resetstat()
+        clients[0].config_set("doctor-accept", "stale_caches")
         browser.until("return !document.body.innerText.includes('ANNEAL DOCTOR')")
 
 
@@ -66,13 +67,12 @@ def test_findings_with_the_same_advice_are_one():
     with Web(2) as cluster, Browser() as browser:
         clients = [redis.Redis(port=port) for port in cluster.ports]
         connected(clients)
-        for prefix in "lock", "mutex", "job:lock":
-            clients[0].set(f"{prefix}:7", "anna", nx=True, ex=600)
-        until(lambda: clients[0].info("doctor")["doctor_findings"] > 1)
+        clients[0].mset({f"{prefix}:cache:{n}": "row" for prefix in ("blog", "shop", "wiki") for n in range(3)})
+        until(lambda: clients[0].execute_command("ANNEAL", "DOCTOR") and clients[0].info("doctor")["doctor_findings"] == 3)
         browser.open(f"http://127.0.0.1:{cluster.http[0]}/")
-        browser.until("return document.getElementById('finding-list').innerText.includes('mutex:')")
+        browser.until("return document.getElementById('finding-list').innerText.includes('shop:')")
         assert browser.run("return document.querySelectorAll('#finding-list li').length") == 1
-        assert browser.text("#finding-list").count("decided-keys") == 1 and " lock:*" in browser.text("#finding-list")
+        assert browser.text("#finding-list").count("cache-keys") == 1 and " blog:cache:*" in browser.text("#finding-list")
         picture(browser, "findings")
 
 

@@ -1,4 +1,4 @@
-/* Tests how ANNEAL DOCTOR recognises locks, queues and lasting data, and hides keys. sim_doctor.c has logouts and waits. */
+/* Tests how ANNEAL DOCTOR recognises caches, conflicts and lasting data, and hides keys. sim_doctor.c has logouts and waits. */
 #define _GNU_SOURCE
 #include "net/tools/doctor/evidence.h"
 #include "net/tools/doctor/facts.h"
@@ -6,8 +6,6 @@
 
 #define NONE "~This node has no findings.~"
 #define SAVED "appendonly yes\n"
-#define UUID "9b1deb4d-3b7d-4bad-9bdd-2b0d7b3dcb6d"
-#define THRICE(commands) commands "\n" commands "\n" commands
 
 static struct home *const a = &homes[1], *const b = &homes[2];
 
@@ -30,150 +28,35 @@ static const char *after(const char *commands) {
     return doctor();
 }
 
-TEST(locks_get_a_line_that_covers_all_their_keys) {
-    static const char *const cases[][2] = {
-        {"SET lock:7 anna NX PX 30000", "keys lock:"},
-        {"SETNX order:7:lock 1", "keys match *:lock"},
-        {"SETNX 7f3a:mutex:9 1", "keys match *:mutex:*"},
-        {"SETNX shop:lock:9 1", "keys shop:lock:"},
-        {"SETNX lock42 1", "keys lock"},
-        {"SET PHPREDIS_SESSION:7f3a_LOCK host|7 NX", "keys match *_LOCK"},
-        {"SET seat:7 " UUID " NX PX 10000", "keys seat:"},
-        {"SELECT 2\nSET report " UUID " NX PX 10000", "databases 2"},
-        {"SET \"\\xff\\x00:\\n\" " UUID " NX PX 10000", "databases 0"},
-        {"SETNX lock: 1", "databases 0"},
-        {"SETNX alice:lock 1", "keys match *:lock"},
-        {"SETNX app:alice:lock_1 1", "keys match *:lock_*"},
-        {"SETNX {alice}:lock:1 1", "keys match *:lock:*"},
-        {"SETNX sess_opensesame:lock:1 1", "keys match *:lock:*"},
-        {"SETNX xkqjwmzpae:lock:1 1", "keys match *:lock:*"},
-        {"SET token-opensesame:1 " UUID " NX PX 10000", "keys token-"},
-        {"SETNX lock 1", "databases 0"},
-        {THRICE("SETNX cron:7 1\nDEL cron:7"), "keys cron:"},
-        {"SET seat:7 anna\nDELEX seat:7 IFEQ anna", "keys seat:"},
-        {"SET seat:7 anna\nEVAL \"if redis.call('get',KEYS[1])==ARGV[1] then redis.call('del',KEYS[1]) end\" 1 seat:7 anna", "keys seat:"},
-        {"EVAL \"redis.call('hincrby',KEYS[1],'me',1)\" 1 lock:7", "keys lock:"},
-        {"SETNX lock:7 1\nEVAL \"redis.call('del',KEYS[1])\" 2 lock:7 redisson_lock__channel:{lock:7}", "databases 0"},
-        {"WATCH lock:7\nMULTI\nSET lock:7 anna\nEXEC", "keys lock:"},
-        {"MULTI\nSETNX lock:7 anna\nEXPIRE lock:7 9\nEXEC", "keys lock:"},
-        {THRICE("MULTI\nSETNX lock:7 anna\nINCR fence\nEXEC"), "databases 0"},
-    };
-    char expected[100];
+TEST(ordered_commands_get_no_finding) {
     open_pair();
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        snprintf(expected, sizeof expected, "~merged_locks: ~\n    decided-%s\n~", cases[i][1]);
-        assert_like(after(cases[i][0]), expected);
-        assert_int_equal(info(a, "doctor_findings"), 1);
-    }
+    assert_like(after("SET lock:7 anna NX PX 30000\nDELEX lock:7 IFEQ anna\nRPUSH jobs 1\nBLPOP jobs 1\n"
+                      "EVAL \"redis.call('incr',KEYS[1])\" 1 bull:mail:id\nWATCH lock:7\nMULTI\nSET lock:7 anna\nEXEC"),
+                NONE);
     close_pair();
 }
 
-TEST(queues_get_a_line_that_covers_all_their_keys) {
-    static const char *const cases[][2] = {
-        {"RPUSH mail:out 1 2\nBLPOP mail:out 1", "keys mail:"},
-        {"RPUSH mail:out 1\nRPOP mail:out", "keys mail:"},
-        {"RPUSH mail:out 1\nLMPOP 2 mail:first mail:out LEFT", "keys mail:"},
-        {"RPUSH mail:out 1 2\nRPOPLPUSH mail:out busy:7", "databases 0"},
-        {"ZADD due:mail 1 a\nZPOPMIN due:mail", "keys due:"},
-        {"XGROUP CREATE orders:eu g $ MKSTREAM\nXREADGROUP GROUP g c STREAMS orders:eu >", "keys orders:"},
-        {"RPUSH laravel_database_queues:default 1 2\nEVAL \"redis.call('lpop',KEYS[1])\" 1 laravel_database_queues:default",
-         "keys laravel_database_queues:"},
-        {"RPUSH rq:queue:default 1\nBLPOP rq:queue:default 1", "keys rq:"},
-        {"EVAL \"redis.call('incr',KEYS[1])\" 2 bull:mail:id \"\"", "keys bull:"},
-        {"RPUSH app:queue:a 1 2\nLPOP app:queue:a\nMULTI\nSET app:done:1 1\nLLEN app:queue:a\nEXEC", "keys app:"},
-        {"RPUSH queue:a 1\nBRPOP queue:a 1\nMULTI\nSADD queues a\nLPUSH queue:a 1\nEXEC", "databases 0"},
-        {"SADD queues a\nRPUSH queue:a 1\nBRPOP queue:a 1", "databases 0"},
-        {"SELECT 3\nRPUSH celery 1\nBRPOP celery 1", "databases 3"},
-    };
-    char expected[100];
-    open_pair();
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
-        snprintf(expected, sizeof expected, "~merged_queues: ~\n    decided-%s\n~", cases[i][1]);
-        assert_like(after(cases[i][0]), expected);
-        assert_int_equal(info(a, "doctor_findings"), 1);
-    }
-    close_pair();
-}
-
-TEST(a_cache_gets_no_finding) {
-    static const char *const cases[] = {
-        THRICE("SET page:7 <p> NX EX 30\nDEL page:7"),
-        THRICE("SET name:7 anna NX EX 300\nDEL name:7"),
-        THRICE("SET rate:7 1 NX EX 30\nINCR rate:7\nDEL rate:7"),
-        THRICE("SETNX name:7 anna\nSETNX name:8 ben\nDEL name:8\nDEL name:7"),
-        "SET etag:7 " UUID " NX EX 3600",
-        "SETNX block:7 1\nSETNX clock:7 1\nSETNX page:/door-lock 1\nSETNX search:lock []\nSETNX id:a3lock9 1",
-        "GETLEASE page:7 1000",
-        "LPUSH feed:7 1 2 3 4\nLTRIM feed:7 0 2\nRPOP feed:7\nRPOPLPUSH feed:7 feed:7",
-        "ZADD recent:7 1 a 2 b\nZPOPMIN recent:7",
-        "LPUSH rate:7 1\nEXPIRE rate:7 60\nRPOP rate:7",
-        "EVAL \"redis.call('set',KEYS[1],0,'EX',9,'NX') redis.call('incr',KEYS[1])\" 1 rlflx:7",
-        "WATCH page:7\nMULTI\nSET page:7 a\nSADD tag:9 page:7\nEXEC",
-        "XADD log:7 * a b\nXREAD STREAMS log:7 0",
-    };
-    open_pair();
-    for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) assert_like(after(cases[i]), NONE);
-    close_pair();
-}
-
-TEST(a_lock_shows_beside_a_busy_cache_once_there_is_a_peer_and_for_a_day) {
+TEST(a_single_group_notes_the_risks_of_growing_for_a_day) {
     open_home(1, SAVED);
-    doctor();
-    for (int i = 0; i < 100; i++) ask(a, "SETNX page:%d 1", i);
-    assert_like(ask(a, "SETNX lock:7 1\nANNEAL DOCTOR"), NONE);
-    open_home(2, SAVED);
-    talk_ms(3000);
+    assert_like(after("SUNION cart:1 cart:2"), NONE "Note: ~ cart:* ~second group.~");
+    assert_int_equal(info(a, "doctor_findings"), 0);
     clock_us += INT64_C(24) * 3600 * 1000000;
-    assert_like(doctor(), "~merged_locks~");
+    assert_like(doctor(), "~ cart:* ~");
     clock_us += INT64_C(2) * 3600 * 1000000;
-    assert_like(doctor(), "~members_down~"); /* the peer has been silent all that time */
-    assert_int_equal(info(a, "doctor_findings"), 0);
-    close_pair();
+    assert_null(strstr(doctor(), "cart"));
+    close_home(a);
 }
 
-TEST(a_lock_shows_beside_a_busy_cache_with_its_first_letter) {
-    static const char *const locks[] = {"SET lock:7 1 NX EX 600", "SET list:7_LOCK 1 NX EX 600", "SET list:mutex:7 1 NX EX 30",
-                                        "SET list:mutex:7 " UUID " NX EX 600"};
+TEST(an_accepted_kind_is_not_counted) {
     open_pair();
-    for (size_t i = 0; i < sizeof locks / sizeof *locks; i++) {
-        assert_like(after("PING"), NONE);
-        for (int k = 0; k < 50; k++) ask(a, "SET list:%d 1 NX EX 600\nSET list:page:%d %0200d NX EX 600", k, k, k);
-        assert_like(ask(a, "%s\nANNEAL DOCTOR", locks[i]), "~merged_locks~");
-    }
-    close_pair();
-}
-
-TEST(a_single_node_notes_the_risks_of_growing_and_a_peer_makes_a_finding) {
-    open_home(1, SAVED);
-    assert_like(after("EVAL \"redis.call('incr',KEYS[1])\" 1 bull:mail:id\nSUNION cart:1 cart:2"),
-                NONE "Note: ~ bull:* ~second node.\nNote: ~ cart:* ~second group.~");
+    assert_like(after("SET wp:posts:1 a\nSET wp:posts:2 a\nSET wp:posts:3 a\nCONFIG SET doctor-accept stale_caches"),
+                NONE "~leaves out stale_caches.~");
     assert_int_equal(info(a, "doctor_findings"), 0);
-    open_home(2, SAVED);
-    talk_ms(3000);
-    doctor_tick(&a->host);
-    assert_int_equal(info(a, "doctor_findings"), 1);
-    assert_like(doctor(), "~merged_queues: ~\n    decided-keys bull:\n~second group.~");
-    close_pair();
-}
-
-TEST(an_accepted_kind_is_neither_counted_nor_in_the_lines_of_others) {
-    open_pair();
-    assert_like(after("SETNX lock:7 1\nRPUSH mail:out 1\nLPOP mail:out\nCONFIG SET doctor-accept merged_queues"),
-                "~ decided-keys lock:\n~leaves out merged_queues.~");
-    assert_int_equal(info(a, "doctor_findings"), 1);
-    assert_like(ask(a, "CONFIG SET doctor-accept \"merged_locks queues\""), "-ERR ~merged_queues~");
+    assert_like(ask(a, "CONFIG SET doctor-accept \"lost_updates caches\""), "-ERR ~stale_caches~");
 #define X(kind, name, help) " " #name
     assert_like(ask(a, "CONFIG SET doctor-accept \"" FINDINGS(X) "\"\nANNEAL DOCTOR"), NONE);
 #undef X
-    assert_like(ask(a, "CONFIG SET doctor-accept \"\"\nANNEAL DOCTOR"), "~ decided-keys lock: mail:\n~");
-    close_pair();
-}
-
-TEST(many_prefixes_leave_room_for_other_findings) {
-    open_pair();
-    for (int i = 0; i < 100; i++) ask(a, "ANNEAL DOCTOR\nSETNX %c%c:lock:7 1", 'a' + i % 10, 'a' + i / 10);
-    assert_like(ask(a, "RPUSH mail:out 1\nLPOP mail:out\nANNEAL DOCTOR"), "~merged_queues~");
-    assert_int_equal(info(a, "doctor_merged_locks"), CLUES_OF_A_KIND);
+    assert_like(ask(a, "CONFIG SET doctor-accept \"merged_locks merged_queues\"\nANNEAL DOCTOR"), "+OK~ cache-keys wp: ~");
     close_pair();
 }
 
@@ -199,7 +82,6 @@ TEST(a_pattern_fits_its_key_and_has_neither_all_of_it_nor_an_id) {
     for (int i = 0; i < 50000; i++, key.len = 0) {
         for (int k = 0; k <= i % 7; k++) buf_put_str(&key, parts[rng_below(&rng, sizeof parts / sizeof *parts)]);
         check_pattern(key_pattern_by_prefix(buf_bytes(&key)), buf_bytes(&key));
-        if (key_pattern_by_library(buf_bytes(&key), &p)) check_pattern(p, buf_bytes(&key));
         for (enum topic t = TOPIC_LOCK; t <= TOPIC_SESSION; t++)
             if (key_pattern_by_topic(buf_bytes(&key), t, &p)) check_pattern(p, buf_bytes(&key));
     }
@@ -211,7 +93,8 @@ TEST(data_that_are_no_cache_need_a_disk_on_some_node) {
     open_home(1, "");
     assert_like(after("EVAL \"for i=1,1000 do redis.call('setex',i,60,i) end\" 0"), NONE);
     assert_like(after(lasting), NONE); /* the operator has chosen to save nothing */
-    assert_like(after("RPUSH jobs 1 2\nLPOP jobs"), "~unsaved_data: ~a queue~");
+    assert_like(after("HSET bull:mail:7 name a"), "~unsaved_data: ~a queue~");
+    assert_like(after("RPUSH jobs 1 2"), "~unsaved_data: ~a queue~");
     assert_like(ask(a, "CONFIG SET maxmemory-policy allkeys-lru\nANNEAL DOCTOR\nCONFIG SET maxmemory-policy noeviction"), NONE);
     assert_like(after("SELECT 2\nSET sess:7 anna EX 600"), "~unsaved_data: ~sessions~it restarts~");
     open_home(2, "");
@@ -291,8 +174,7 @@ TEST(state_and_guarded_caches_get_no_cache_rule) {
         "SET 9b1deb4d3b7d4bad9bdd:# " PHP,
         "SET \"a b\\n:#\" " PHP,
     };
-    static const char *const mixed[] = {"SET app:7f3a 's:99:\"a:3:{s:6:\"_token\";s:40:'", "HSET app:order:7 paid 1",
-                                        "SET app:report " UUID " NX EX 10\nDEL app:report"};
+    static const char *const mixed[] = {"SET app:7f3a 's:99:\"a:3:{s:6:\"_token\";s:40:'", "HSET app:order:7 paid 1"};
     open_pair();
     for (size_t i = 0; i < sizeof silent / sizeof *silent; i++) assert_like(after_filling(silent[i], "PING"), NONE);
     for (size_t i = 0; i < sizeof mixed / sizeof *mixed; i++) {
@@ -328,7 +210,8 @@ static const char *after_races(int count, const char *on_a, const char *on_b) {
 TEST(writes_that_keep_overwriting_each_other_are_named) {
     open_pair();
     assert_like(after_races(4, "HSET api:limit:7 left 1 at 1", "HSET api:limit:7 left 2 at 2"), NONE);
-    assert_like(after_races(5, "HSET api:limit:7 left 1", "HSET api:limit:7 left 2"), "~lost_updates: ~\n    decided-keys api:limit:\n~");
+    assert_like(after_races(5, "HSET api:limit:7 left 1", "HSET api:limit:7 left 2"), "~lost_updates: ~ api:limit:* ~ WATCH~");
+    assert_null(strstr(doctor(), "decided"));
     assert_like(after_races(1, "SET active-sessions-7 [1]", "SET active-sessions-7 [2]"), "~lost_updates: ~ active-sessions-* ~");
     assert_like(after_races(5, "SET row:7 1", "SET row:7 2"), "~lost_updates: ~ row:* ~");
     assert_like(ask(a, "CONFIG SET cache-keys row:\nANNEAL DOCTOR"), NONE);
@@ -358,14 +241,9 @@ TEST(the_late_answers_after_a_partition_are_no_distance) {
 
 int main(void) {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(locks_get_a_line_that_covers_all_their_keys),
-        cmocka_unit_test(queues_get_a_line_that_covers_all_their_keys),
-        cmocka_unit_test(a_cache_gets_no_finding),
-        cmocka_unit_test(a_lock_shows_beside_a_busy_cache_once_there_is_a_peer_and_for_a_day),
-        cmocka_unit_test(a_lock_shows_beside_a_busy_cache_with_its_first_letter),
-        cmocka_unit_test(a_single_node_notes_the_risks_of_growing_and_a_peer_makes_a_finding),
-        cmocka_unit_test(an_accepted_kind_is_neither_counted_nor_in_the_lines_of_others),
-        cmocka_unit_test(many_prefixes_leave_room_for_other_findings),
+        cmocka_unit_test(ordered_commands_get_no_finding),
+        cmocka_unit_test(a_single_group_notes_the_risks_of_growing_for_a_day),
+        cmocka_unit_test(an_accepted_kind_is_not_counted),
         cmocka_unit_test(a_pattern_fits_its_key_and_has_neither_all_of_it_nor_an_id),
         cmocka_unit_test(data_that_are_no_cache_need_a_disk_on_some_node),
         cmocka_unit_test(data_without_maxmemory_get_a_finding_before_they_fill_the_container),

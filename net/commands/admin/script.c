@@ -17,7 +17,6 @@
 #include "net/engine/permit.h"
 #include "net/engine/renames.h"
 #include "net/engine/secrets.h"
-#include "net/tools/doctor/signs.h"
 #include "net/routing/locating/fence.h"
 #include "net/routing/locating/locate.h"
 #include "net/routing/serving/node_session.h"
@@ -438,7 +437,6 @@ static bool run_once(struct execution *e, const struct vm_run *described, bool h
     end_holding(e);
     if (e->holding.slow) wake_others(call->session->host);
     atomic_store(&call->session->database, selected); /* SELECT in a script holds for the script only */
-    if (e->holding.writes && call->argc > 3 && doctor_takes_sample(call, SIGN_SCRIPT, call->argv[3])) doctor_note_script(call);
     return e->held == HELD && !e->moves && !e->goes_to;
 }
 

@@ -10,7 +10,6 @@
 #include "net/engine/report.h"
 #include "net/engine/timed.h"
 #include "net/engine/touching.h"
-#include "net/tools/doctor/signs.h"
 #include "net/routing/locating/locate.h"
 
 static void cmd_multi(struct call *call) {
@@ -274,8 +273,6 @@ static OUTLINED void prefetch_names(const struct call *exec, const struct transa
 
 static void cmd_exec(struct call *call) {
     if (call_fail_if(call, !transaction_is_open(call->session->transaction), "ERR EXEC without MULTI")) return;
-    const struct queued *first = call->session->transaction->first;
-    if (first && first->argc > 1 && doctor_takes_sample(call, SIGN_EXEC, first->argv[1])) doctor_note_exec(call);
     if (unlikely(call->node->memory.ghosts)) prefetch_names(call, call->session->transaction);
     struct transaction *t = transaction_take(call->session); /* so the commands see a client without a transaction */
     if (t->refused) resp_error(call->out, "EXECABORT Transaction discarded because of previous errors.");

@@ -6,7 +6,6 @@
 
 #include "lattice/values/hash.h"
 #include "net/engine/final.h"
-#include "net/tools/doctor/signs.h"
 
 #define DIGEST_DIGITS 16U
 
@@ -55,7 +54,6 @@ static void delete_key(struct call *call, const struct place *place) {
 static void delete_if(struct call *call, const struct place *place, enum comparison how) {
     bool holds = false;
     if (!compare_string(call, place, how, call->argv[call->argc - 1], &holds)) return;
-    if (holds && how == COMPARE_EQUAL && doctor_takes_sample(call, SIGN_RELEASE, call->argv[1])) doctor_note_release(call);
     if (holds)
         delete_key(call, place);
     else

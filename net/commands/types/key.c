@@ -4,7 +4,6 @@
 #include "net/engine/final.h"
 #include "net/engine/slices.h"
 #include "net/commands/types/flush.h"
-#include "net/tools/doctor/signs.h"
 #include "net/node/cluster_facts.h"
 
 static void cmd_del(struct call *call) {
@@ -14,7 +13,6 @@ static void cmd_del(struct call *call) {
     if (!call_delete_in_slices(call, &removed)) return;
     for (size_t i = 1; i < call->argc; i++) {
         struct place place = call_place(call, call->argv[i]);
-        if (place.type == KEY_STRING && doctor_takes_sample(call, SIGN_DELETE, call->argv[i])) doctor_note_delete(call, call->argv[i], &place);
         removed += call_delete(call, call->argv[i], &place);
     }
     resp_integer(call->out, (int64_t)removed);

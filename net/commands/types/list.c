@@ -6,7 +6,6 @@
 #include "net/engine/command.h"
 #include "net/engine/slices.h"
 #include "net/commands/types/take.h"
-#include "net/tools/doctor/signs.h"
 
 /* Finds the list argv[arg]. Returns false after the error WRONGTYPE. */
 static bool list_at(struct call *call, size_t arg, struct place *place) {
@@ -258,10 +257,9 @@ static void cmd_lrem(struct call *call) {
 /* ----------------------------------------------------------------- popping */
 
 /* Replies with items from one end, in the order in which they are taken, and removes them. */
-static void take_items(struct call *call, size_t key, const struct place *place, bool right, uint64_t want) {
+static void take_items(struct call *call, const struct place *place, bool right, uint64_t want) {
     uint64_t length = length_of(place);
     if (want > length) want = length;
-    doctor_sample_pop(call, key, place, want == length);
     struct ranks r = right ? (struct ranks){length - want, length} : (struct ranks){0, want};
     put_items(call, place, r, right);
     remove_items(call, place, r);
@@ -282,10 +280,9 @@ static void pop(struct call *call, bool right) {
         if (counted) resp_null_array(call->out);
         else resp_null(call->out);
     } else if (counted) {
-        take_items(call, 1, &place, right, (uint64_t)want);
+        take_items(call, &place, right, (uint64_t)want);
     } else {
         uint64_t last = length_of(&place) - 1, rank = right ? last : 0;
-        doctor_sample_pop(call, 1, &place, !last);
         resp_bulk(call->out, text_at(&place, rank, &scratch));
         shard_remove_item(place.shard, place.ref, rank, call->now_ms);
     }
@@ -299,7 +296,7 @@ static void serve_items(struct call *call, size_t key, const struct take *take) 
     struct place place = call_place(call, call->argv[key]);
     resp_array(call->out, 2);
     resp_bulk(call->out, call->argv[key]);
-    take_items(call, key, &place, take->last, take->want);
+    take_items(call, &place, take->last, take->want);
 }
 
 static void cmd_lmpop(struct call *call) {
@@ -351,7 +348,6 @@ static void move(struct call *call, bool from_right, bool to_right) {
     }
     if (!list_at(call, 2, &to)) return;
     bool same = bytes_equal(call->argv[1], call->argv[2]);
-    if (!same) doctor_sample_consume(call, 1);
     uint64_t rank = from_right ? length_of(&from) - 1 : 0;
     buf_put_bytes(&text, text_at(&from, rank, &scratch)); /* a copy, since the write may move the item */
     shard_insert_item(to.shard, to.ref, to_right ? length_of(&to) : 0, buf_bytes(&text), call->now_ms);

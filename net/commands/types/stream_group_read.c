@@ -11,9 +11,9 @@
 #include "lattice/cache/unread.h"
 #include "net/clients/waiters.h"
 #include "net/engine/reply_limit.h"
+#include "net/clients/session.h"
 #include "net/commands/types/stream_group.h"
 #include "net/commands/types/take.h"
-#include "net/tools/doctor/signs.h"
 
 struct reading {
     struct bytes group, consumer;
@@ -383,7 +383,6 @@ static void cmd_xreadgroup(struct call *call) {
     if (!read_options(call, &r)) return;
     r.after = mem_alloc((r.streams + 1) * sizeof *r.after);
     for (size_t i = 0; good && i < r.streams; i++) good = read_after(call, &r, i);
-    if (good) doctor_sample_consume(call, r.first_key);
     if (good) read_streams(call, &r);
     mem_free(r.after);
 }

@@ -5,7 +5,6 @@
 #include "net/engine/final.h"
 #include "net/commands/types/compare.h"
 #include "net/commands/types/string_expiry.h"
-#include "net/tools/doctor/signs.h"
 
 static void reply_text(struct call *call, const struct place *place) {
     struct scratch scratch;
@@ -228,14 +227,12 @@ static void cmd_set(struct call *call) {
         return;
     }
     struct place place = o.get || o.nx || o.xx ? call_place(call, call->argv[1]) : call_locate(call, call->argv[1]);
-    if (o.nx && !place.key) doctor_note_set_nx(call, &call->argv[2], o.at_ms);
     if (answer_set(call, &place, &o, true)) write_text(call, &place, call->argv[2], &o);
 }
 
 static void cmd_setnx(struct call *call) {
     struct place place = call_place(call, call->argv[1]);
     bool exists = place_exists(call, &place, NULL);
-    if (!exists) doctor_note_set_nx(call, &call->argv[2], 0);
     if (!exists) write_text(call, &place, call->argv[2], &(struct set_options){.nx = true});
     resp_integer(call->out, !exists);
 }

@@ -2,7 +2,6 @@
 
 #include "net/clients/session.h"
 #include "net/clients/waiters.h"
-#include "net/tools/doctor/signs.h"
 
 bool take_arguments(struct call *call, size_t at, const char *first, const char *last, struct take *out) {
     int64_t keys, want = 1;
@@ -63,7 +62,6 @@ void take_or_wait(struct call *call, const struct taking *t) {
     bool waited = waiters_have(call->session), over = deadline_us <= call->mono_us;
     int64_t retry_us = deadline_us;
     size_t keys = t->take.keys;
-    doctor_sample_consume(call, t->take.first_key);
     if (waits_in_pause(call, &retry_us)) keys = 0;
     for (size_t key = t->take.first_key; key < t->take.first_key + keys; key++) {
         struct place place = call_place(call, call->argv[key]);

@@ -13,7 +13,6 @@
 #include "net/commands/types/members.h"
 #include "net/commands/types/take.h"
 #include "net/commands/types/zset.h"
-#include "net/tools/doctor/signs.h"
 
 bool zset_at(struct call *call, size_t arg, struct place *place) {
     *place = call_place(call, call->argv[arg]);
@@ -479,7 +478,6 @@ static void pop(struct call *call, bool highest) {
     if (call->argc == 3 && !call_at_least(call, call->argv[2], 0, "ERR value is out of range, must be positive", &want)) return;
     if (!zset_at(call, 1, &place)) return;
     struct ranks r = end_of(&place, highest, (uint64_t)want);
-    if (place.key) doctor_sample_pop(call, 1, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
     if (call->argc == 2)
         put_one(call, &place, r);
     else
@@ -494,7 +492,6 @@ static void cmd_zpopmax(struct call *call) { pop(call, true); }
 static void serve_members(struct call *call, size_t key, const struct take *take) {
     struct place place = call_place(call, call->argv[key]);
     struct ranks r = end_of(&place, take->last, take->want);
-    doctor_sample_pop(call, key, &place, r.to - r.from == key_field_count(place.key, KEY_ZSET));
     struct walk walk = walk_from(&place, r, take->last);
     resp_array(call->out, 2);
     resp_bulk(call->out, call->argv[key]);

@@ -187,7 +187,7 @@ static struct cache *find_or_add(struct caches *all, const struct key_pattern *p
         if (c->clue.count < (spare ? spare->clue.count : CACHE_ENTRIES_LEAST)) spare = c;
     }
     if (all->count < CLUES_OF_A_KIND) spare = &all->at[all->count++];
-    if (spare) *spare = (struct cache){.clue.pattern = *prefix, .exceptions = CACHE_USUAL_EXCEPTIONS};
+    if (spare) *spare = (struct cache){.clue = {.kind = FINDING_STALE_CACHES, .pattern = *prefix}, .exceptions = CACHE_USUAL_EXCEPTIONS};
     return spare;
 }
 
@@ -252,24 +252,13 @@ static void visit_sample(struct sample *s, const struct node *node, void (*visit
     }
 }
 
-/* Locks and leases are too short-lived for a sample of stored keys. */
-static void note_commands(struct cache *c, const struct host *h, const struct clues *clues) {
-    c->is_guarded |= evidence_has_lease(host_evidence(h), &c->clue.pattern);
-    CLUES_EACH (lock, clues) {
-        if (lock->kind != FINDING_MERGED_LOCKS || !key_pattern_fits(&c->clue.pattern, clue_key(lock))) continue;
-        uint32_t exception = cache_exception_for(clue_key(lock));
-        c->exceptions |= exception;
-        c->has_state |= !exception;
-    }
-}
-
-void caches_sample(struct caches *all, const struct host *h, const struct clues *clues) {
+void caches_sample(struct caches *all, const struct host *h) {
     struct sample s = {.all = all, .now = node_now(h->node)};
     config_matcher(h->config, OPTION_CACHE_KEYS, &s.cache_keys);
     config_matcher(h->config, OPTION_FINAL_DELETES, &s.final_deletes);
     visit_sample(&s, h->node, note_entry);
     if (all->count) visit_sample(&s, h->node, note_other_data);
-    for (size_t i = 0; i < all->count; i++) note_commands(&all->at[i], h, clues);
+    for (size_t i = 0; i < all->count; i++) all->at[i].is_guarded |= evidence_has_lease(host_evidence(h), &all->at[i].clue.pattern);
     all->cursor = (all->cursor + CURSOR_STEP) % TABLE_TAGS;
     matcher_drop(s.cache_keys);
     matcher_drop(s.final_deletes);

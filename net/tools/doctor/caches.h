@@ -15,14 +15,14 @@ struct caches {
         uint32_t exceptions;
         bool is_named;         /* known by its names, so its values may have any format */
         bool has_other_values; /* in no library's format */
-        bool has_state;        /* sessions or locks that no exception fits */
+        bool has_state;        /* sessions that no exception fits */
         bool is_guarded;       /* by tags or leases */
     } at[CLUES_OF_A_KIND];
     size_t count;
     uint32_t cursor; /* where the next sample begins in each shard */
 };
 
-void caches_sample(struct caches *all, const struct host *h, const struct clues *clues);
+void caches_sample(struct caches *all, const struct host *h);
 /* Drops the prefixes that have a rule now, or were last seen before since_us. */
 void caches_sift(struct caches *all, const struct matcher *cache_keys, int64_t since_us);
 bool cache_key_has_tags(const struct shard *shard, const struct key *key); /* needs the shard's lock */

@@ -8,8 +8,6 @@
 
 /* X(KIND, name, help). Each finding has a function check_name (facts.h) and a metric doctor_name. */
 #define FINDINGS(X)                                                                                                                        \
-    X(MERGED_LOCKS, merged_locks, "key prefixes with locks on merged keys")                                                                \
-    X(MERGED_QUEUES, merged_queues, "key prefixes with queues on merged keys")                                                             \
     X(UNDONE_LOGOUTS, undone_logouts, "key prefixes with logouts that concurrent writes have undone")                                      \
     X(UNSAVED_DATA, unsaved_data, "1 if the node has data that no restart would keep")                                                     \
     X(UNLOADED_FILES, unloaded_files, "1 if the node has skipped a dump or an AOF of Redis")                                               \

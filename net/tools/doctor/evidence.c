@@ -1,7 +1,6 @@
 #include "net/tools/doctor/evidence.h"
 
 #include "core/minmax.h"
-#include "lattice/values/hash.h"
 
 void clue_keep_key(struct clue *c, struct bytes key) {
     c->key_len = min_u64(key.len, sizeof c->key);
@@ -19,7 +18,7 @@ static size_t count_fitting(const struct key_pattern *p, const struct key_list *
 
 static void widen(struct clue *c, const struct key_list *keys) {
     size_t fitting = c->needs_database ? 0 : count_fitting(&c->pattern, keys);
-    if (!fitting || fitting == keys->count || c->kind == FINDING_UNDONE_LOGOUTS || c->kind == FINDING_REVOKED_WRITES) return;
+    if (!fitting || fitting == keys->count) return;
     struct key_pattern wider = key_pattern_by_prefix(clue_key(c));
     if (count_fitting(&wider, keys) == keys->count)
         c->pattern = wider;
@@ -58,31 +57,6 @@ void evidence_add(struct evidence *e, struct clue clue, struct bytes key, const 
     pthread_mutex_unlock(&e->lock);
 }
 
-void evidence_widen(struct evidence *e, unsigned database, const struct key_list *keys) {
-    pthread_mutex_lock(&e->lock);
-    for (size_t i = 0; i < e->clues.count; i++)
-        if (e->clues.at[i].database == database) widen(&e->clues.at[i], keys);
-    pthread_mutex_unlock(&e->lock);
-}
-
-void evidence_claim(struct evidence *e, uint64_t client, struct bytes key) {
-    struct claim_run *run = &e->claims[doctor_sample_bucket(key)];
-    uint64_t id = hash_content(key, client);
-    pthread_mutex_lock(&e->lock);
-    *run = (struct claim_run){id, run->id ? 0 : run->releases};
-    pthread_mutex_unlock(&e->lock);
-}
-
-unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key) {
-    struct claim_run *run = &e->claims[doctor_sample_bucket(key)];
-    uint64_t id = hash_content(key, client);
-    pthread_mutex_lock(&e->lock);
-    unsigned releases = run->id == id ? ++run->releases : 0;
-    if (releases) run->id = 0;
-    pthread_mutex_unlock(&e->lock);
-    return releases;
-}
-
 void evidence_lease(struct evidence *e, struct bytes key) {
     pthread_mutex_lock(&e->lock);
     clue_keep_key(&e->leases[doctor_sample_bucket(key)], key);
@@ -111,7 +85,6 @@ void evidence_sift(struct evidence *e, bool (*is_over)(const struct clue *c, con
 void evidence_clear(struct evidence *e) {
     pthread_mutex_lock(&e->lock);
     e->clues.count = 0;
-    memset(e->claims, 0, sizeof e->claims);
     memset(e->leases, 0, sizeof e->leases);
     atomic_store(&e->was_cleared, true);
     pthread_mutex_unlock(&e->lock);

@@ -9,7 +9,7 @@
 #include "net/tools/doctor/signs.h"
 
 #define CLUES_OF_A_KIND 12U
-#define CLUES_MAX 72U
+#define CLUES_MAX 48U
 
 struct clue {
     enum finding_kind kind;
@@ -34,10 +34,6 @@ struct clues {
 struct evidence {
     pthread_mutex_t lock;
     struct clues clues;
-    struct claim_run {
-        uint64_t id;       /* identifies the last claim's client and key; 0: released */
-        unsigned releases; /* how many earlier claims in a row were released */
-    } claims[SIGN_BUCKETS];
     struct clue leases[SIGN_BUCKETS]; /* have only the last leased keys */
     atomic_bool was_cleared;          /* tells the next examination to drop its own samples */
 };
@@ -48,11 +44,8 @@ struct key_list {
     struct bytes at[32];
 };
 
+/* One request cannot mix decided and merged keys. So the pattern is widened until it fits the request's other keys, if they are given. */
 void evidence_add(struct evidence *e, struct clue clue, struct bytes key, const struct key_list *others);
-/* One request cannot mix decided and merged keys. So a pattern that fits one of its keys is widened until it fits all. */
-void evidence_widen(struct evidence *e, unsigned database, const struct key_list *keys);
-void evidence_claim(struct evidence *e, uint64_t client, struct bytes key);
-unsigned evidence_release(struct evidence *e, uint64_t client, struct bytes key); /* returns how many claims in a row were released */
 void evidence_lease(struct evidence *e, struct bytes key);
 bool evidence_has_lease(struct evidence *e, const struct key_pattern *p);
 /* Drops the clues for which is_over returns true, and copies the others. */

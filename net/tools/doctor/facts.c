@@ -99,16 +99,19 @@ static void gather_members(struct facts *f, struct host *h, bool is_tick) {
 
 /* --------------------------------------------------------------------- data */
 
-static void note_session(struct key *key, void *found) {
-    *(bool *)found |= !key_is_counter(key) && key_pattern_by_topic(database_shown(key_name(key)), TOPIC_SESSION, NULL);
+static void note_lasting(struct key *key, void *found) {
+    struct bytes name = database_shown(key_name(key));
+    if (key_is_counter(key)) return;
+    if (key_pattern_by_topic(name, TOPIC_SESSION, NULL)) *(const char **)found = "sessions";
+    if (key_pattern_by_topic(name, TOPIC_QUEUE, NULL) || key_is_of_queue_library(name)) *(const char **)found = "a queue";
 }
 
 /* Looks at the first keys of each database, which are in the order of their hashes. */
-static bool shows_sessions(struct shard *shard, int64_t now_ms) {
-    bool found = false;
-    if (!shard_key_count(shard) || !shard_try_lock_closed(shard)) return false;
+static const char *lasting_in(struct shard *shard, int64_t now_ms) {
+    const char *found = NULL;
+    if (!shard_key_count(shard) || !shard_try_lock_closed(shard)) return NULL;
     for (unsigned i = 0; i < DATABASES_MAX; i++)
-        if (shard_database_counts(shard, i).keys) shard_key_scan(shard, i, 0, KEYS_A_SHARD, now_ms, note_session, &found);
+        if (shard_database_counts(shard, i).keys) shard_key_scan(shard, i, 0, KEYS_A_SHARD, now_ms, note_lasting, (void *)&found);
     shard_unlock(shard);
     return found;
 }
@@ -125,8 +128,8 @@ static void gather_data(struct facts *f, struct host *h, bool is_tick) {
     f->keys = databases_count_keys(node);
     int64_t now_ms = node_now(node).wall_ms;
     for (uint32_t i = 0; i < node->shard_count; i++)
-        if (!f->has_sessions && (!is_tick || (i + f->ticks) % SLOW_TICKS == 0)) f->has_sessions = shows_sessions(node->shards[i], now_ms);
-    if (!f->keys) f->has_sessions = false;
+        if (!f->lasting && (!is_tick || (i + f->ticks) % SLOW_TICKS == 0)) f->lasting = lasting_in(node->shards[i], now_ms);
+    if (!f->keys) f->lasting = NULL;
 }
 
 /* -------------------------------------------------------------------- clues */
@@ -148,21 +151,6 @@ static bool is_over(const struct clue *c, const void *arg) {
     return c->remedy == REMEDY_SPLIT && r->splits;
 }
 
-/* Sidekiq writes the set `queues` and its lists in one transaction, which a node with only workers does not see. */
-static void widen_for_sidekiq(const struct host *h, const struct clue *c) {
-    static const char SET[] = "queues";
-    uint8_t name[DATABASE_HEAD_BYTES + sizeof SET];
-    struct key_ref ref;
-    if (c->needs_database || strcmp(c->pattern.text, "queue:*") != 0) return;
-    unsigned stored = databases_stored(&h->node->databases, c->database);
-    struct shard *shard =
-        h->node->shards[node_locate(h->node, stored ? database_store(stored, bytes_str(SET), name) : bytes_str(SET), &ref)];
-    if (!shard_try_lock(shard)) return;
-    bool exists = shard_peek(shard, ref, node_now(h->node).wall_ms);
-    shard_unlock(shard);
-    if (exists) evidence_widen(host_evidence(h), c->database, &(struct key_list){2, {clue_key(c), bytes_str(SET)}});
-}
-
 static void gather_clues(struct facts *f, const struct host *h) {
     struct remedies r = {
         .rule = host_rule(h), .splits = config_bool(h->config, OPTION_SPLIT_TRANSACTIONS), .now_us = node_now(h->node).mono_us};
@@ -171,8 +159,6 @@ static void gather_clues(struct facts *f, const struct host *h) {
     if (atomic_exchange(&host_evidence(h)->was_cleared, false) || !f->peers) f->caches.count = 0;
     caches_sift(&f->caches, r.cache_keys, r.now_us - CLUE_US);
     overwrites_sample(h, r.cache_keys, &f->last_conflict);
-    evidence_sift(host_evidence(h), is_over, &r, &f->clues);
-    CLUES_EACH (c, &f->clues) widen_for_sidekiq(h, c);
     evidence_sift(host_evidence(h), is_over, &r, &f->clues);
     matcher_drop(r.final_deletes);
     matcher_drop(r.cache_keys);
@@ -196,7 +182,7 @@ void facts_gather(struct facts *f, struct host *h, bool is_tick) {
         gather_members(f, h, is_tick);
         gather_data(f, h, is_tick);
         gather_clues(f, h);
-        if (f->peers && (!is_tick || f->ticks % SLOW_TICKS == 0)) caches_sample(&f->caches, h, &f->clues);
+        if (f->peers && (!is_tick || f->ticks % SLOW_TICKS == 0)) caches_sample(&f->caches, h);
     }
     f->ticks += is_tick;
 }

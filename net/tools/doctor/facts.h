@@ -44,7 +44,8 @@ struct facts {
     uint64_t stored_shard_bytes;       /* size of the largest shard, including its values on the SSD; 0 without an object store */
     uint64_t keys;
     bool is_saved; /* the data are on a disk of this group, or in the object store */
-    bool has_imported, has_sessions;
+    bool has_imported;
+    const char *lasting;              /* what the names of some keys suggest: "sessions" or "a queue"; or NULL */
     char unloaded[METRIC_TEXT_BYTES]; /* the metric import_unloaded */
     uint64_t ticks;
 };

@@ -18,7 +18,7 @@ static bool matters(const struct facts *facts, const struct clue *c) {
 
 static int option_for(const struct clue *c) {
     if (c->kind == FINDING_UNDONE_LOGOUTS) return OPTION_FINAL_DELETES;
-    if (c->remedy != REMEDY_DECIDE || c->kind == FINDING_REVOKED_WRITES) return OPTION_COUNT;
+    if (c->kind != FINDING_CROSS_SLOT || c->remedy != REMEDY_DECIDE) return OPTION_COUNT;
     return c->needs_database ? OPTION_DECIDED_DATABASES : OPTION_DECIDED_KEYS;
 }
 
@@ -69,8 +69,8 @@ static void put_remedy(const struct facts *facts, const struct clue *c, struct f
     } else if (c->remedy == REMEDY_SPLIT) {
         buf_put_str(&f->text, " Or, if these transactions need not be atomic, set this on all nodes:");
         buf_put_str(&f->lines, "split-transactions yes\n");
-    } else {
-        if (c->kind == FINDING_CROSS_SLOT) buf_put_str(&f->text, " Or make them decided keys, which belong to no group.");
+    } else if (c->kind == FINDING_CROSS_SLOT) {
+        buf_put_str(&f->text, " Or make them decided keys, which belong to no group.");
         put_deciding(facts, c, f);
     }
 }
@@ -99,15 +99,6 @@ static void report(const struct facts *facts, struct findings *out, const char *
     }
 }
 
-void check_merged_locks(const struct facts *facts, struct findings *out) {
-    report(facts, out, "Clients take locks on merged keys",
-           "Each node grants them by itself, so two clients can hold one at the same time.");
-}
-
-void check_merged_queues(const struct facts *facts, struct findings *out) {
-    report(facts, out, "Clients run a queue on merged keys", "With clients on several nodes, a job can run twice or be lost.");
-}
-
 void check_undone_logouts(const struct facts *facts, struct findings *out) {
     report(facts, out, "A concurrent write has undone a logout on keys",
            "Another node deleted a session while this one saved it, so its user stayed logged in.");
@@ -120,9 +111,9 @@ void check_cross_slot(const struct facts *facts, struct findings *out) {
 
 void check_lost_updates(const struct facts *facts, struct findings *out) {
     report(facts, out, "Concurrent writes overwrite each other on keys",
-           "The last writer wins, so a token bucket admits its limit once for each node, and a list in one string loses entries. "
-           "Use a limiter that counts with INCR (rate-limits.md in the manual), and keep lists in sets or hashes. "
-           "If any of the values will do, add lost_updates to doctor-accept. Or make them decided keys, at a round trip for each command.");
+           "The last writer wins, so a value that clients read and write back loses updates, as a list in one string does. "
+           "Change such a value in a script or after WATCH, and keep it out of local-keys. Or count with INCR, and keep lists in "
+           "sets or hashes. If any of the values will do, add lost_updates to doctor-accept.");
 }
 
 static void put_cache_rules(const struct facts *facts, struct finding *f) {
@@ -145,11 +136,11 @@ void check_stale_caches(const struct facts *facts, struct findings *out) {
                    "a partition (caches.md in the manual). ",
                    c->clue.pattern.text);
         if (cache_is_mixed(c)) {
-            buf_put_str(&f->text, "Sessions, locks or other data share this prefix, and a rule for it could delete them. "
+            buf_put_str(&f->text, "Sessions or other data share this prefix, and a rule for it could delete them. "
                                   "Give them another prefix, send CONFIG RESETSTAT, and ask again.");
             continue;
         }
-        buf_put_str(&f->text, "If the application can rebuild each of these keys, set this on all nodes:");
+        buf_put_str(&f->text, "If the application can rebuild each of these keys, and none is a lock, set this on all nodes:");
         put_cache_rules(facts, f);
     }
 }

@@ -5,12 +5,6 @@
 
 /* -------------------------------------------------------------- persistence */
 
-static bool has_clue(const struct facts *facts, enum finding_kind kind) {
-    CLUES_EACH (c, &facts->clues)
-        if (c->kind == kind) return true;
-    return false;
-}
-
 static bool evicts_any_key(const struct config *config) {
     int64_t policy = config_integer(config, OPTION_MAXMEMORY_POLICY);
     return policy >= ROOM_ALLKEYS_LRU && policy <= ROOM_ALLKEYS_RANDOM;
@@ -21,9 +15,7 @@ static const char *lasting_data(const struct facts *facts) {
     const struct config *config = facts->config;
     if (facts->has_imported) return "data from Redis";
     if (config_integer(config, OPTION_FINAL_DELETES)) return "sessions";
-    if (evicts_any_key(config)) return NULL;
-    if (facts->has_sessions) return "sessions";
-    return has_clue(facts, FINDING_MERGED_QUEUES) ? "a queue" : NULL;
+    return evicts_any_key(config) ? NULL : facts->lasting;
 }
 
 void check_unsaved_data(const struct facts *facts, struct findings *out) {

@@ -20,7 +20,7 @@ static bool loses_updates(struct node *node, const struct conflict *c, int64_t n
 }
 
 /* How much a conflict counts. The last save of a session wins on Redis too. But one lost entry in a list of sessions is a login that
- * "log out everywhere" misses. Locks and caches have findings of their own. */
+ * "log out everywhere" misses. Locks conflict only in a partition, and caches have a finding of their own. */
 static unsigned weight_of(const struct conflict *c, int64_t now_ms) {
     struct bytes key = conflict_text_bytes(&c->key), value = conflict_text_bytes(&c->shown);
     if ((c->type != KEY_STRING && c->type != KEY_HASH) || key_pattern_by_topic(key, TOPIC_LOCK, NULL)) return 0;

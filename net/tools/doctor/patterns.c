@@ -4,6 +4,7 @@
 
 #include "core/glob.h"
 #include "core/minmax.h"
+#include "core/text.h"
 
 #define WORD_BYTES_MAX 15U
 #define HEX_WORD_BYTES_MAX 4U /* "feed" is a word, and "fbdeca" an id */
@@ -100,13 +101,9 @@ bool key_pattern_by_topic(struct bytes key, enum topic topic, struct key_pattern
     return false;
 }
 
-bool key_pattern_by_library(struct bytes key, struct key_pattern *out) {
-    for (size_t i = 0; i < sizeof LIBRARIES / sizeof *LIBRARIES; i++) {
-        size_t len = strlen(LIBRARIES[i]);
-        if (key.len <= len || memcmp(key.data, LIBRARIES[i], len) != 0) continue;
-        *out = part_of(key, 0, len);
-        return true;
-    }
+bool key_is_of_queue_library(struct bytes key) {
+    for (size_t i = 0; i < sizeof LIBRARIES / sizeof *LIBRARIES; i++)
+        if (text_starts_with(key, LIBRARIES[i])) return true;
     return false;
 }
 

@@ -14,8 +14,8 @@ enum topic { TOPIC_LOCK, TOPIC_QUEUE, TOPIC_SESSION, TOPIC_LIMIT, TOPIC_ID };
 
 /* False if the key has no word of the topic, such as "mutex". `out` may be NULL. */
 bool key_pattern_by_topic(struct bytes key, enum topic topic, struct key_pattern *out);
-bool key_pattern_by_library(struct bytes key, struct key_pattern *out); /* the default prefix of a library for queues */
-struct key_pattern key_pattern_by_prefix(struct bytes key);             /* up to the first colon, or else the first separator */
+bool key_is_of_queue_library(struct bytes key);             /* it has the default prefix of one */
+struct key_pattern key_pattern_by_prefix(struct bytes key); /* up to the first colon, or else the first separator */
 bool key_pattern_fits(const struct key_pattern *p, struct bytes key);
 void key_pattern_put_rule(const struct key_pattern *p, struct buf *out); /* as core/matcher.h reads it */
 

@@ -8,7 +8,6 @@
 #include <ctype.h>
 
 #include "net/clients/session.h"
-#include "net/tools/doctor/signs.h"
 #include "net/options/options.h"
 
 /* ----------------------------------------------------------------- numbers */
@@ -188,7 +187,6 @@ static enum item_outcome try_store(const struct call *call, const struct item_st
 
 enum item_outcome item_store(struct call *call, const struct item_store *store) {
     enum item_outcome outcome = try_store(call, store);
-    if (store->how == MC_ADD && outcome == ITEM_STORED) doctor_note_set_nx(call, &store->value, store->at_ms);
     call_note_write(call, call->argv[1], outcome == ITEM_STORED);
     if (outcome == ITEM_STORED) item_note(call, ITEMS_total_items, true);
     if (store->compares && outcome == ITEM_EXISTS) item_note(call, ITEMS_cas_badval, true);
