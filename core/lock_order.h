@@ -48,8 +48,9 @@ RANK(LOCK_SHARD)   /* lattice/shard.c */
 RANK(LOCK_LATCH)   /* lattice/access/readers.c */
 
 /* Groups, Raft and forwarding. */
-RANK(LOCK_GROUP_SERVING) /* net/groups/serving.c */
-RANK(LOCK_RUNNERS)       /* net/groups/runners.c */
+RANK(LOCK_GROUP_SERVING) /* net/routing/serving/serving.c */
+RANK(LOCK_RUNNERS)       /* net/routing/serving/runners.c */
+RANK(LOCK_ORDERING)      /* net/ordered/ordering.c */
 RANK(LOCK_RAFT_BACKUP)   /* net/decided/backup.c */
 RANK(LOCK_VOTER_TABLE)   /* net/decided/raft/voter_table.c */
 RANK(LOCK_ROUTE)         /* net/routing/forwarding/route.c */

@@ -165,13 +165,6 @@ static struct now look_at_clock(const struct gossip *g) { return gossip_now(g, g
 #define PROMPT_US 400
 #define ALONE_US 20000 /* while nobody hears this node, it looks at its writes so seldom */
 
-/* Returns how many writes and messages of clients there were. */
-static uint64_t send_new(struct gossip *g) {
-    posts_before_writes(g);
-    uint64_t writes = publish_dirty(g);
-    return writes + posts_send(g);
-}
-
 static int64_t wait_after(int64_t writes) {
     if (writes * BUSY_US > PROMPT_US) return writes * BUSY_US;
     return writes ? min_i64((writes - 1) * QUIET_US, PROMPT_US) : 0;
@@ -209,7 +202,7 @@ static void publish_at(struct gossip *g, struct now now) {
         g->pace.not_before_us = opens_us;
         return;
     }
-    int64_t writes = (int64_t)send_new(g);
+    int64_t writes = (int64_t)posts_send_with_writes(g);
     g->pace.not_before_us = publish_has_peers(g) ? next_batch_us(g, writes) : now.mono_us + alone_us(g, writes);
     relay_due(g);
 }
@@ -467,7 +460,7 @@ void gossip_leave(struct gossip *g, struct now now) {
     g->now = gossip_now(g, now);
     if (!atomic_load(&g->paused)) {
         publish_hold_nothing(g);
-        for (uint32_t s = 0; s <= g->config.shard_count && atomic_load(&g->pace.any_dirty); s++) send_new(g); /* whatever the window */
+        for (uint32_t s = 0; s <= g->config.shard_count && atomic_load(&g->pace.any_dirty); s++) posts_send_with_writes(g); /* whatever the window */
         g->own.leaving = g->own.members_changed = true;
         members_save(g);
         for (uint32_t i = 0; i < g->member_count; i++)

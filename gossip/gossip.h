@@ -38,7 +38,7 @@
 #define GOSSIP_GROUP_MAX 33    /* the name of a group, with its terminating 0 */
 #define GOSSIP_VOTER_ONLY "(voter-only)" /* the group of nodes with `voter only`. No group that can own slots has such a name */
 #define GOSSIP_REPORT_MAX 160  /* numbers that a node tells of itself */
-#define GOSSIP_SETTINGS_MAX 12 /* options that nodes compare */
+#define GOSSIP_SETTINGS_MAX 14 /* options that nodes compare */
 #define GOSSIP_SETTING_NAME_MAX 32
 
 /* How frames are sent. These functions are called with the lock of gossip held, and must not call gossip. */

@@ -5,7 +5,7 @@
 #     net/script     that room
 #     lattice/       that room and all rooms in it
 #     net/reply    that header alone
-# Clients, the gate and the server know routing only by routing.h, and routing knows neither net/groups nor net/decided.
+# Clients, the gate and the server know routing only by routing.h, and routing knows neither net/groups, net/ordered nor net/decided.
 # Some folders call each other, and so count as one room (see `folder` below): those of net/routing, the features of a shard's cache,
 # and gossip about evicted values with the layer that it extends.
 # A room can only use rooms that stand above it, so rooms form no circle. Single headers are the exceptions, each by its name.
@@ -51,6 +51,7 @@ net/frontend/server: core lattice/access/prefetch.h lattice/access/readers.h net
 
 net/routing: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/options net/reply net/tools/doctor/signs.h
 net/groups: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/routing net/options net/reply
+net/ordered: core lattice/ gossip/ net/node/ net/clients net/engine net/routing net/options net/reply
 net/decided/replica: core lattice/ persist/ net/node
 net/decided/raft: core lattice/ gossip/ persist/disk persist/decided net/node/mailbox.h net/routing/locating/rule.h net/options
 net/decided/rule_change: core lattice/ gossip/ persist/ net/node/ net/clients net/routing net/decided/destination.h net/decided/replica net/options
@@ -68,7 +69,7 @@ net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/engin
 net/leaf: core net/dial net/peers net/frontend/tls lattice/ gossip/ net/node/ net/users net/clients net/engine persist/rdb net/frontend/server net/routing net/leaf/wire net/options net/reply net/leaf/copies
 
 net/tools/doctor: core lattice/ gossip/ net/clients net/engine net/routing net/decided/ net/options net/leaf/copies/copies.h net/leaf/order.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
-net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/engine net/routing net/groups net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/tools/doctor/signs.h
+net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/engine net/routing net/groups net/ordered net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/tools/doctor/signs.h
 net/commands: net/engine
 net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/commands/ net/frontend/server net/routing net/groups net/options
 

@@ -41,11 +41,12 @@ struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic)
 struct gossip *bridge_for_port(struct gossip *g, enum stream_port port) {
     static const bool is_bridged[STREAM_PORTS] = {
         [STREAM_RAFT] = true, [STREAM_SNAPSHOT] = true, [STREAM_DECIDER] = true, [STREAM_RULE] = true, [STREAM_SCRIPT_KILL] = true};
-    return is_bridged[port] ? bridge_of(g)->group : NULL;
+    return is_bridged[port] || stream_port_is_causal(port) ? bridge_of(g)->group : NULL;
 }
 
 struct gossip *bridge_choose(struct gossip *g, enum stream_port port, uint64_t node) {
     uint64_t nodes[GOSSIP_LINKS];
+    if (stream_port_is_causal(port) && bridge_of(g)->group) return bridge_of(g)->group;
     for (size_t left = bridge_for_port(g, port) ? gossip_bridged_nodes(g, nodes) : 0; left--;)
         if (nodes[left] == node) return bridge_of(g)->group;
     return g;

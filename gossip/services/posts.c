@@ -156,7 +156,7 @@ static bool write_batch(struct gossip *g, struct wire_writer *w, uint64_t *count
 }
 
 /* A message may announce what another connection has written. So it follows a whole pass over the shards, in which pacing holds nothing back. */
-void posts_before_writes(struct gossip *g) {
+static void posts_before_writes(struct gossip *g) {
     struct posts *p = &g->services->posts;
     if (!atomic_load(&p->waiting) || g->replication->publish.turn) return;
     pthread_mutex_lock(&p->lock);
@@ -165,7 +165,7 @@ void posts_before_writes(struct gossip *g) {
     publish_hold_nothing(g);
 }
 
-uint64_t posts_send(struct gossip *g) {
+static uint64_t posts_send(struct gossip *g) {
     uint64_t sent = 0;
     bool heard = publish_has_peers(g);
     while (atomic_load(&g->services->posts.waiting)) {
@@ -181,6 +181,12 @@ uint64_t posts_send(struct gossip *g) {
     }
     if (heard) g->stats.posts_sent += sent;
     return sent;
+}
+
+uint64_t posts_send_with_writes(struct gossip *g) {
+    posts_before_writes(g);
+    uint64_t writes = publish_dirty(g);
+    return writes + posts_send(g);
 }
 
 void posts_free(struct gossip *g) {

@@ -219,8 +219,7 @@ static inline bool posts_concern(const struct gossip *g, const struct member *m)
 }
 void posts_follow_members(struct gossip *g);
 void posts_init(struct gossip *g);
-void posts_before_writes(struct gossip *g); /* call before publish_dirty, and posts_send after it */
-uint64_t posts_send(struct gossip *g);      /* returns the number of messages */
+uint64_t posts_send_with_writes(struct gossip *g); /* the new writes go first; returns the number of writes and messages */
 void posts_free(struct gossip *g);
 
 /* fetch.c: gets evicted values back. */

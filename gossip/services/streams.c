@@ -7,13 +7,14 @@
  * so, and the sender goes back to the last confirmed byte. Bytes that stay unconfirmed may only be late. So the sender repeats just the
  * last few, which the receiver confirms or finds too early.
  *
- * `streams.lock` guards the head of the list, and `out`, `closing` and `shown` of each stream. The lock of gossip guards all other
- * fields. */
+ * `streams.lock` guards the head of the list, and `out`, `staged`, `closing` and `shown` of each stream. The lock of gossip guards all
+ * other fields. */
 #include "gossip/services/streams_state.h"
 
 #include "core/locks.h"
 #include "core/minmax.h"
 #include "core/pack.h"
+#include "gossip/services/causal.h"
 #include "gossip/services/services.h"
 
 #define PROBE_BYTES 512U
@@ -23,6 +24,7 @@
 #define RESEND_MS 60            /* plus two round trips; it doubles up to RESENDS_DOUBLED times */
 #define RESENDS_DOUBLED 3U
 #define KEEPALIVE_MS 1000
+#define HELD_MS 10 /* the interval at which held batches are looked at, if nothing arrives */
 
 enum { CLOSES = 1, LACKS = 2 };
 
@@ -126,6 +128,9 @@ struct peer_stream {
         int64_t trip_us;
     } shown; /* a copy of the pace, for other threads */
     _Atomic int64_t arriving_us;
+    bool is_causal, is_opener;
+    struct buf staged; /* messages of a causal stream that have no marks yet */
+    struct causal causal;
 };
 
 struct segment {
@@ -148,6 +153,8 @@ static struct peer_stream *find(struct peer_stream *l, uint64_t number) {
     return l;
 }
 
+static uint64_t queued_end(const struct peer_stream *l) { return l->out_offset + l->out.len + l->staged.len; }
+
 /* -------------------------------------------------------------- any thread */
 
 /* Returns the state of the gossip instance that carries this stream (bridge.c). */
@@ -168,6 +175,8 @@ static uint64_t add(struct peer_streams *all, const struct peer_stream *fresh) {
     *l = *fresh;
     l->pace = stream_pace_new(l->port == STREAM_SNAPSHOT || l->port == STREAM_MOVE);
     l->shown.window = STREAM_WINDOW_BYTES_MAX;
+    l->is_causal = stream_port_is_causal(l->port) && l->peer.node != all->own_node;
+    l->causal.is_strict = l->port == STREAM_SEQUENCER;
     pthread_mutex_lock(&all->lock);
     uint64_t number = l->number = next_number(all);
     l->next = all->first;
@@ -178,14 +187,15 @@ static uint64_t add(struct peer_streams *all, const struct peer_stream *fresh) {
 }
 
 uint64_t gossip_stream_open(struct gossip *g, enum stream_port port, uint64_t node, const struct stream_user *user) {
-    return add(streams_of(bridge_choose(g, port, node)), &(struct peer_stream){.peer.node = node, .port = port, .user = user});
+    struct peer_stream fresh = {.peer.node = node, .port = port, .user = user, .is_opener = true};
+    return add(streams_of(bridge_choose(g, port, node)), &fresh);
 }
 
 void gossip_stream_send(struct gossip *g, uint64_t stream, struct bytes message) {
     struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
     struct peer_stream *l = find(all->first, stream);
-    if (l && !l->closing) pack_text(&l->out, message);
+    if (l && !l->closing) pack_text(l->is_causal ? &l->staged : &l->out, message);
     pthread_mutex_unlock(&all->lock);
     atomic_store(&all->waiting, true);
 }
@@ -194,7 +204,7 @@ size_t gossip_stream_backlog(struct gossip *g, uint64_t stream) {
     struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
     const struct peer_stream *l = find(all->first, stream);
-    size_t bytes = l ? l->out_offset + l->out.len - l->confirmed : 0;
+    size_t bytes = l ? queued_end(l) - l->confirmed : 0;
     pthread_mutex_unlock(&all->lock);
     return bytes;
 }
@@ -203,7 +213,7 @@ bool gossip_stream_has_room(struct gossip *g, uint64_t stream) {
     struct peer_streams *all = streams_with(g, stream);
     pthread_mutex_lock(&all->lock);
     const struct peer_stream *l = find(all->first, stream);
-    bool has_room = l && l->out_offset + l->out.len - l->confirmed < 2 * l->shown.window;
+    bool has_room = l && queued_end(l) - l->confirmed < 2 * l->shown.window;
     pthread_mutex_unlock(&all->lock);
     return has_room;
 }
@@ -222,7 +232,7 @@ struct stream_progress gossip_stream_progress(struct gossip *g, uint64_t stream)
     struct stream_progress p = {0};
     pthread_mutex_lock(&all->lock);
     const struct peer_stream *l = find(all->first, stream);
-    if (l) p = (struct stream_progress){l->out_offset + l->out.len, l->confirmed, l->shown.window, l->arriving_us};
+    if (l) p = (struct stream_progress){queued_end(l), l->confirmed, l->shown.window, l->arriving_us};
     pthread_mutex_unlock(&all->lock);
     return p;
 }
@@ -296,16 +306,53 @@ static void take_confirmation(struct gossip *g, struct peer_stream *l, const str
 }
 
 /* Delivers the whole messages at the front, and returns how many bytes they had. */
-static size_t deliver(const struct peer_stream *l, struct bytes data) {
+static size_t deliver(struct gossip *g, struct peer_stream *l, struct bytes data) {
     struct unpacker u = {data, false};
     size_t left = data.len;
     while (l->user && unpack_more(&u)) {
         struct bytes message = unpack_text(&u);
         if (u.bad) break;
         left = u.rest.len;
-        l->user->message(l->user->arg, l->number, l->peer.node, message);
+        if (l->is_causal)
+            causal_hold(g, &l->causal, message);
+        else
+            l->user->message(l->user->arg, l->number, l->peer.node, message);
     }
+    streams_of(g)->holds_batches |= l->is_causal;
     return data.len - left;
+}
+
+static void deliver_batch(const struct peer_stream *l, struct bytes messages, bool is_late) {
+    for (struct unpacker u = {messages, false}; l->user && unpack_more(&u);) {
+        struct bytes message = unpack_text(&u);
+        if (!u.bad)
+            (is_late && l->user->late_message ? l->user->late_message : l->user->message)(l->user->arg, l->number, l->peer.node, message);
+    }
+}
+
+/* Delivers the batches whose writes are here. Returns true if others are left. */
+static bool release(struct gossip *g, struct peer_stream *l) {
+    struct member *from = l->causal.held.first ? member_find(g, l->peer) : NULL;
+    int64_t patience_us = (l->is_opener ? STREAM_OPENER_WAIT_MS : STREAM_LISTENER_WAIT_MS) * MS;
+    for (struct bytes messages; from && l->causal.held.first; causal_drop_first(&l->causal)) {
+        enum causal_state state = causal_look(g, &l->causal, from, patience_us, &messages);
+        if (state == CAUSAL_WAITS) return true;
+        if (state == CAUSAL_MALFORMED || (state == CAUSAL_LATE && l->is_opener)) {
+            l->lost = true;
+            atomic_store(&streams_of(g)->waiting, true);
+            break;
+        }
+        deliver_batch(l, messages, state == CAUSAL_LATE);
+    }
+    return false;
+}
+
+static void release_all(struct gossip *g) {
+    struct peer_streams *all = streams_of(g);
+    all->holds_batches = false;
+    for (enum stream_port port = STREAM_SEQUENCER; port <= STREAM_ORDERED; port++)
+        for (struct peer_stream *l = first_stream(all); l; l = l->next)
+            if (l->port == port && release(g, l)) all->holds_batches = true;
 }
 
 static void take_bytes(struct gossip *g, struct peer_stream *l, const struct segment *s) {
@@ -318,9 +365,9 @@ static void take_bytes(struct gossip *g, struct peer_stream *l, const struct seg
     size_t known = l->received - s->offset;
     struct bytes fresh = bytes_of(s->bytes.data + known, s->bytes.len - known);
     l->received += fresh.len;
-    size_t done = l->in.len ? 0 : deliver(l, fresh);
+    size_t done = l->in.len ? 0 : deliver(g, l, fresh);
     buf_put(&l->in, fresh.data + done, fresh.len - done);
-    if (l->in.len && (done = deliver(l, buf_bytes(&l->in)))) buf_drop_front(&l->in, done);
+    if (l->in.len && (done = deliver(g, l, buf_bytes(&l->in)))) buf_drop_front(&l->in, done);
     if (!l->in.len) buf_empty(&l->in, KEPT_BYTES);
     if (l->in.len) l->arriving_us = g->now.mono_us;
     if (l->in.len > 2 * g->config.message_bytes_max) l->lost = true;
@@ -446,10 +493,32 @@ static bool reach(struct gossip *g, struct peer_stream *l, struct member **to) {
 
 static bool is_due(const struct gossip *g, int64_t at_us) { return at_us && at_us <= g->now.mono_us; }
 
+/* The marks are taken after the messages, so they cover all that the messages depend on. */
+static void put_batch(struct gossip *g, struct peer_stream *l, const struct member *to) {
+    struct peer_streams *all = streams_of(g);
+    pthread_mutex_lock(&all->lock);
+    size_t len = l->staged.len;
+    pthread_mutex_unlock(&all->lock);
+    if (!len || !l->peer_number || atomic_load(&g->paused)) return;
+    struct buf head = {0};
+    all->segment.len = 0;
+    causal_put_marks(g, &l->causal, to, &all->segment);
+    pack_text(&head, buf_bytes(&all->segment));
+    pthread_mutex_lock(&all->lock);
+    pack_number(&l->out, head.len + len);
+    buf_put_bytes(&l->out, buf_bytes(&head));
+    buf_put(&l->out, l->staged.data, len);
+    buf_drop_front(&l->staged, len);
+    if (!l->staged.len) buf_empty(&l->staged, KEPT_BYTES);
+    pthread_mutex_unlock(&all->lock);
+    buf_fini(&head);
+}
+
 /* Returns false if the stream has ended. */
 static bool serve(struct gossip *g, struct peer_stream *l) {
     struct member *to = NULL;
     if (l->lost || !reach(g, l, &to)) return false;
+    if (l->is_causal) put_batch(g, l, to);
     if (is_due(g, l->resend_us)) probe(g, l, to);
     bool closing = false, asks = !l->sent_us || g->now.mono_us - l->sent_us >= KEEPALIVE_MS * MS;
     for (struct bytes bytes; (bytes = next_bytes(streams_of(g), l, &closing)).len; asks = false) send_segment(g, l, to, bytes, 0);
@@ -460,6 +529,8 @@ static bool serve(struct gossip *g, struct peer_stream *l) {
 static void stream_free(struct peer_stream *l) {
     buf_fini(&l->out);
     buf_fini(&l->in);
+    buf_fini(&l->staged);
+    causal_fini(&l->causal);
     mem_free(l);
 }
 
@@ -477,31 +548,40 @@ static int64_t sooner(int64_t next_us, int64_t at_us) { return at_us && at_us < 
 
 #define ROUNDS_MOST 16 /* bounds the loop: a stream to this process is answered at once, and other threads may keep sending */
 
+static void serve_all(struct gossip *g, bool of_sequencer) {
+    struct peer_streams *all = streams_of(g);
+    for (struct peer_stream *l = first_stream(all), *next; l; l = next) {
+        next = l->next;
+        if ((l->port == STREAM_SEQUENCER) != of_sequencer) continue;
+        if (serve(g, l))
+            all->next_us = sooner(sooner(sooner(all->next_us, l->resend_us), l->confirm_us), l->sent_us + KEEPALIVE_MS * MS);
+        else
+            end(all, l);
+    }
+}
+
 int64_t streams_tick(struct gossip *g) {
     struct peer_streams *all = streams_of(g);
     bridge_tick(g);
+    if (all->holds_batches) release_all(g);
     if (g->now.mono_us >= all->next_us) atomic_store(&all->waiting, true);
     for (int round = 0; atomic_load(&all->waiting); round++) {
         if (round == ROUNDS_MOST) return g->now.mono_us;
         atomic_store(&all->waiting, false);
         announcements_send(g);
         all->next_us = INT64_MAX;
-        for (struct peer_stream *l = first_stream(all), *next; l; l = next) {
-            next = l->next;
-            if (serve(g, l))
-                all->next_us = sooner(sooner(sooner(all->next_us, l->resend_us), l->confirm_us), l->sent_us + KEEPALIVE_MS * MS);
-            else
-                end(all, l);
-        }
+        serve_all(g, true);
+        serve_all(g, false);
     }
-    return all->next_us;
+    return all->holds_batches ? min_i64(all->next_us, g->now.mono_us + HELD_MS * MS) : all->next_us;
 }
 
 uint64_t streams_bytes(struct gossip *g) {
     struct peer_streams *all = streams_of(g);
     uint64_t bytes = 0;
     pthread_mutex_lock(&all->lock);
-    for (const struct peer_stream *l = all->first; l; l = l->next) bytes += (l->out.len ? l->out.cap : 0) + l->in.len;
+    for (const struct peer_stream *l = all->first; l; l = l->next)
+        bytes += (l->out.len ? l->out.cap : 0) + l->in.len + l->staged.len + l->causal.held_bytes;
     pthread_mutex_unlock(&all->lock);
     return bytes;
 }

@@ -5,6 +5,9 @@
  * and arrive once and in order, until the stream closes. It closes when an end closes it, when the connection to the peer is lost, or after
  * STREAM_SILENCE_MS without a frame. The sender does not know then which of the last messages have arrived.
  *
+ * A **causal** stream connects two members of a group. It delivers a message only when the receiver has the writes that the sender had
+ * applied before (causal.h). The end that has opened it waits STREAM_OPENER_WAIT_MS for these, and then closes it.
+ *
  * An **announcement** goes to all members and to this node. It may be lost, and never arrives after a later one of its process and topic.
  *
  * Threads: any, with any locks held, unless a comment says otherwise. Callbacks run with the lock of gossip held. They may call the
@@ -15,6 +18,8 @@
 #include "gossip/gossip.h"
 
 #define STREAM_SILENCE_MS 5000
+#define STREAM_LISTENER_WAIT_MS 5000
+#define STREAM_OPENER_WAIT_MS 30000
 
 /* Selects the listener at the other end. The numbers are part of the wire format. */
 enum stream_port {
@@ -27,8 +32,11 @@ enum stream_port {
     STREAM_GLOBAL_STATE,
     STREAM_RULE,
     STREAM_SCRIPT_KILL,
+    STREAM_SEQUENCER, /* causal and strict. Its messages come before those that were sent later on STREAM_ORDERED, unless they must wait */
+    STREAM_ORDERED,   /* causal */
     STREAM_PORTS
 };
+static inline bool stream_port_is_causal(enum stream_port port) { return port == STREAM_SEQUENCER || port == STREAM_ORDERED; }
 
 /* The callbacks may still run for a stream that their user has just closed. */
 struct stream_user {
@@ -36,6 +44,8 @@ struct stream_user {
     void (*closed)(void *arg, uint64_t stream);
     void *arg;
     bool (*is_full)(void *arg); /* backpressure: while true, incoming bytes are refused and resent later. May be NULL */
+    /* Replaces `message` if a listener has waited STREAM_LISTENER_WAIT_MS for the writes of a causal stream. May be NULL. */
+    void (*late_message)(void *arg, uint64_t stream, uint64_t node, struct bytes message);
 };
 
 /* Accepts the streams that peers open to a port. NULL refuses them. No shard may be locked. */
@@ -57,7 +67,8 @@ struct stream_progress gossip_stream_progress(struct gossip *g, uint64_t stream)
 /* Closes the stream. Queued messages are sent at most once more. */
 void gossip_stream_close(struct gossip *g, uint64_t stream);
 
-enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPIC_MISSED_ENTRIES, TOPICS }; /* the numbers are part of the wire format */
+/* The numbers are part of the wire format. */
+enum announcement_topic { TOPIC_VOTERS, TOPIC_GROUPS, TOPIC_MISSED_ENTRIES, TOPIC_SEQUENCER, TOPICS };
 typedef void announcement_listener(void *arg, uint64_t node, struct bytes announcement);
 /* Sets the receiver of a topic; NULL removes it. No shard may be locked. */
 void gossip_on_announcement(struct gossip *g, enum announcement_topic topic, announcement_listener *listener, void *arg);

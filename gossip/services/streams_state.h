@@ -22,6 +22,7 @@ struct peer_streams {
     /* The lock of gossip guards the fields below. */
     uint64_t own_node, announcements_sent;
     int64_t next_us;
+    bool holds_batches; /* a causal stream may wait for writes */
     struct buf segment;
     const struct stream_user *listeners[STREAM_PORTS];
     struct announcement_user {
@@ -41,7 +42,7 @@ message_reader announcement_read;
 
 void bridge_tick(struct gossip *g);
 bool bridge_serves(const struct member *m);
-/* These return the group's gossip if `g` is a mesh and voters use the topic or port, else NULL. */
+/* These return the group's gossip if `g` is a mesh, and voters use the topic or port or the port is causal. Else NULL. */
 struct gossip *bridge_for_topic(struct gossip *g, enum announcement_topic topic);
 struct gossip *bridge_for_port(struct gossip *g, enum stream_port port);
 struct gossip *bridge_choose(struct gossip *g, enum stream_port port, uint64_t node); /* the gossip that carries a new stream */

@@ -152,7 +152,7 @@ struct host {
     _Atomic int64_t paused_until_us;
     atomic_bool paused_all;
     struct lanes commands; /* how many were run */
-    _Atomic uint8_t doctor_samples[448]; /* left in this second (net/tools/doctor/signs.h) */
+    _Atomic uint8_t doctor_samples[96]; /* left in this second (net/tools/doctor/signs.h) */
     LINE_GAP(before_counters);
 #define X(name, ...) _Atomic uint64_t name;
     HOST_COUNTERS(X)

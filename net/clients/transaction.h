@@ -48,6 +48,7 @@ struct transaction {
     size_t watches_elsewhere; /* its WATCH commands that other nodes have run, */
     unsigned watched_destination;   /* and where (destination.h) */
     bool is_watched_apart;    /* at several destinations */
+    bool is_watched_at_home;  /* `watches` were made while this node was the sequencer */
     unsigned watched_at;      /* slot_map.changes at its first WATCH */
     size_t bytes; /* memory of all this */
 };

@@ -48,7 +48,7 @@ static unsigned number_of(struct slot_map *a, const struct group_id *name) {
     unsigned number = GROUP_OWN;
     pthread_mutex_lock(&a->lock);
     unsigned named = atomic_load(&a->named);
-    while (number < named && !group_is(&a->names[number], name)) number++;
+    while (number < named && (destination_is_home(number) || !group_is(&a->names[number], name))) number++;
     if (number == named && named < GROUP_NUMBERS) {
         a->names[number] = *name;
         atomic_store(&a->named, named + 1);

@@ -37,6 +37,7 @@
 #include "net/main/logfile_posix.h"
 #include "net/metrics.h"
 #include "net/options/options.h"
+#include "net/ordered/ordering.h"
 #include "net/routing/cross_group/redo.h"
 #include "net/peers/replicator_nng.h"
 #include "net/frontend/server/clients.h"
@@ -329,7 +330,7 @@ static int serve(struct app *a, int signals) {
     if (config_integer(a->config, OPTION_HTTP_PORT)) log_line(LOG_NOTICE, "dashboard and /metrics on HTTP port %lld", (long long)config_integer(a->config, OPTION_HTTP_PORT));
     struct before_stop *before_stop = before_stop_new(a->node->gossip);
     before_stop_loaded(before_stop);
-    if (!slots_threads_open(a) || !leaves_thread_open(a)) complain(a);
+    if (!ordering_thread_open(a) || !slots_threads_open(a) || !leaves_thread_open(a)) complain(a);
     struct load_peers peers = {.host = &a->host, .meanwhile = gossip_briefly, .arg = &(struct joining){a, signals}};
     join(a, &peers);
     bool has_pidfile = announce(a, pidfile);
@@ -346,16 +347,19 @@ static int serve(struct app *a, int signals) {
     log_line(LOG_NOTICE, "stopping: disconnecting clients, then sending the last writes to peers");
     a->store_deadline_us = stop_store_deadline_us(a);
     if (a->web) web_close(a->web); /* first, so that load balancers send no more clients */
+    ordering_thread_hand_over(a, ordering_prepare_stop);
     leaves_thread_hand_over(a);
     atomic_store(&a->host.scripts->ends, true);
     importer_stop(a->importer);
     slots_threads_hand_over(a);
     consensus_threads_hand_over(a);
+    ordering_thread_hand_over(a, ordering_hand_over);
     sentinel_stop(&a->host);
     listeners_close(a);
     leaves_thread_stop(a);
     slots_threads_stop_serving(a);
     jobs_fini(&a->jobs);
+    ordering_thread_close(a);
     consensus_threads_close(a);
     slots_threads_close(a);
     enum stop_code code = stop_node(a, before_stop, signals);

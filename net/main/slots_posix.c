@@ -28,10 +28,6 @@ static int64_t step_serving(void *app) {
     return us_until(a->node, serving_step(a->slots->serving));
 }
 
-static void run_requests(void *serving, unsigned thread) {
-    if (serving_run(serving, thread)) serving_reply(serving, thread);
-}
-
 static int64_t step_global_state(void *app) {
     struct app *a = app;
     return us_until(a->node, global_state_step(host_global_state(&a->host), true));
@@ -47,8 +43,9 @@ bool slots_threads_open(struct app *a) {
     for (int i = 0; i < THREADS; i++) bell_init(&g->threads[i].bell);
     g->migrator = migrator_new(&a->host, (struct waker){bell_wake, &g->threads[MIGRATOR].bell});
     struct thread_port ports[SERVER_THREADS_MAX];
-    g->serving = serving_new(&a->host, (struct waker){bell_wake, &g->threads[SERVING].bell}, ports, clients_ports(a->clients, ports));
-    g->requests = (struct clients_work){.step = run_requests, .arg = g->serving};
+    g->serving =
+        grouped_serving_new(&a->host, (struct waker){bell_wake, &g->threads[SERVING].bell}, ports, clients_ports(a->clients, ports));
+    g->requests = (struct clients_work){.step = serving_work, .arg = g->serving};
     clients_add_work(a->clients, &g->requests);
     return start(a, MIGRATOR, step_migrator) && start(a, SERVING, step_serving);
 }
@@ -70,7 +67,7 @@ void slots_threads_hand_over(struct app *a) {
 void slots_threads_stop_serving(struct app *a) {
     if (!a->slots) return;
     steppers_stop(a->slots->threads, SERVING + 1);
-    serving_free(a->slots->serving);
+    grouped_serving_free(&a->host, a->slots->serving);
     migrator_free(a->slots->migrator);
 }
 

@@ -86,9 +86,11 @@ static void put_store(const struct app *a, int option, struct buf *out) {
 }
 
 static const char *setting(void *app, uint32_t index, struct buf *value) {
-    static const enum option equal[] = {OPTION_DATABASES,       OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS,
-                                        OPTION_RETIRE_AFTER_MS, OPTION_ACL_REPLICATE, OPTION_DECIDED_KEYS,   OPTION_DECIDED_DATABASES,
-                                        OPTION_CACHE_KEYS,      OPTION_ASK_PEERS,     OPTION_OBJECT_STORE,   OPTION_USER};
+    static const enum option equal[] = {OPTION_DATABASES, OPTION_FINAL_DELETES, OPTION_GOSSIP_GONE_MS, OPTION_GOSSIP_REPLACED_MS,
+                                        OPTION_RETIRE_AFTER_MS, OPTION_ACL_REPLICATE, OPTION_DECIDED_KEYS, OPTION_DECIDED_DATABASES,
+                                        OPTION_CACHE_KEYS, OPTION_ASK_PEERS, OPTION_OBJECT_STORE, OPTION_USER,
+                                        /* New ones go last, since 0.5.0 reads only the first 12. */
+                                        OPTION_LOCAL_KEYS, OPTION_SEQUENCER_REGION};
     struct app *a = app;
     char *spared = option_text(a, OPTION_MAY_DIFFER);
     const char *name = NULL;

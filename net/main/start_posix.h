@@ -28,7 +28,8 @@ struct app {
     struct durable *durable;
     struct ssd_threads *ssd; /* NULL: there is no ssd-dir */
     struct importer *importer;
-    struct status_thread *status;        /* NULL: systemd does not listen */
+    struct status_thread *status; /* NULL: systemd does not listen */
+    struct ordering_thread *ordering;
     struct slots_threads *slots;         /* NULL: this node is in no group */
     struct consensus_threads *consensus; /* NULL: this node is not a voter */
     struct stepper *rule_thread, *leaves_thread;
@@ -145,6 +146,11 @@ bool slots_threads_joined(struct app *a);       /* when the node has the data of
 void slots_threads_hand_over(struct app *a);    /* lets other nodes turn to another member, so that none of their commands fails */
 void slots_threads_stop_serving(struct app *a); /* after the node's own clients are gone */
 void slots_threads_close(struct app *a);
+
+/* ordering_posix.c */
+bool ordering_thread_open(struct app *a);
+void ordering_thread_hand_over(struct app *a, void (*begin)(struct host *h)); /* waits for a phase of net/ordered/ordering.h */
+void ordering_thread_close(struct app *a);                                    /* after the node's own clients are gone */
 
 /* leaves_posix.c: serves a member's leaves on its client threads, with one further thread as their timer (net/leaf/member/leaves.h). */
 

@@ -14,10 +14,16 @@
 /* `waker` is that of the ordering thread. The ports of the client threads are copied. */
 struct serving *ordering_start(struct host *h, struct waker waker, const struct thread_port *threads, unsigned thread_count);
 int64_t ordering_step(struct host *h); /* returns when it is due again, in mono_us */
-/* For a node that stops: it hands its keys over, and takes back the requests of its clients that have not run. Any thread. */
-void ordering_hand_over(struct host *h);
-bool ordering_has_handed_over(const struct host *h); /* the clients may be disconnected once they have got their replies. Any thread */
-void ordering_end(struct host *h);                   /* when the ordering thread and the client threads have ended; frees the serving */
+/* A node stops in two phases, and waits for ordering_has_handed_over after each. In the first, it hands its keys over, and takes back the
+ * requests of its clients that block. In the second, it forwards nothing more; its clients may then be disconnected. Any thread. */
+void ordering_prepare_stop(struct host *h);
+void ordering_hand_over(struct host *h); /* includes the first phase */
+bool ordering_has_handed_over(const struct host *h);
+void ordering_end(struct host *h); /* when the ordering thread and the client threads have ended; frees the serving */
+
+/* For ANNEAL LEAVE: while it yields, a node is a home only if no other can be. The calls nest. Any thread. */
+void ordering_yield(struct host *h, bool yields);
+bool ordering_has_yielded(const struct host *h);
 
 #define ORDERING_COUNTS(X)                                                                                                                 \
     X(commands_forwarded, COUNTER, COUNT, "commands and transactions that this node has sent to the home of their keys")                   \

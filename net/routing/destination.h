@@ -1,4 +1,5 @@
-/* A **destination** runs the commands whose keys are not on this node: the Raft leader (net/decided), or a group (net/groups).
+/* A **destination** runs the commands whose keys are not on this node: the Raft leader (net/decided), a group (net/groups), or
+ * the home of ordered commands (net/ordered).
  *
  * Each kind of destination fills in a `struct destination_kind`, and publishes a table that lists its keys. Routing reads these tables
  * without a lock, and includes no header of a destination. */
@@ -11,8 +12,11 @@
 #include "net/routing/locating/rule.h"
 #include "net/routing/locating/slot_map.h"
 
-#define DESTINATION_LEADER 0U /* the other numbers are those of groups (slot_map.h) */
-#define DESTINATION_SOLE 0U   /* see router.sole */
+#define DESTINATION_LEADER 0U /* the numbers without a name are those of groups (slot_map.h) */
+#define DESTINATION_SEQUENCER (GROUP_OWN + 1U)
+#define DESTINATION_DELEGATE (GROUP_OWN + 2U)
+_Static_assert(DESTINATION_DELEGATE < GROUP_FIRST_OTHER, "no group has the number of a home");
+#define DESTINATION_SOLE 0U /* see router.sole */
 
 struct call;
 struct forwarded;
@@ -56,16 +60,20 @@ struct destination_kind {
     uint64_t (*count_keys)(const struct host *h, unsigned database); /* an estimate */
     void (*broadcast)(struct host *h, struct bytes news);            /* see routing_broadcast */
     bool (*join)(struct host *h, struct bytes news);                 /* takes the news of a forwarded request; false: try again */
+    void (*begin_batch)(struct session *s);                          /* of the requests to a home */
+    void (*end_batch)(struct session *s);
+    bool (*uses_undeclared)(const struct call *script, const struct call *command, bool has_written); /* see routing.h */
 
-    /* A sole destination sets only the fields below, and put_down_error. */
+    /* A sole destination sets only the fields below, and put_down_error. The homes have `run` and `can_batch`, too. */
     const struct carrier *carrier;              /* in place of a route */
     void (*run)(struct call *call);             /* see routing_run */
     bool (*can_batch)(const struct call *call); /* see batching.h */
     bool (*prefetch)(const struct call *call, const struct key_use *use);
 };
-extern const struct destination_kind slots_destination, consensus_destination;
+extern const struct destination_kind slots_destination, consensus_destination, ordered_destination;
+static inline bool destination_is_home(unsigned number) { return number == DESTINATION_SEQUENCER || number == DESTINATION_DELEGATE; }
 static inline const struct destination_kind *destination_kind(unsigned number) {
-    return number == DESTINATION_LEADER ? &consensus_destination : &slots_destination;
+    return number == DESTINATION_LEADER ? &consensus_destination : destination_is_home(number) ? &ordered_destination : &slots_destination;
 }
 
 #define ROUTER_COUNTERS(X)                                                                                                                 \
@@ -76,11 +84,13 @@ static inline const struct destination_kind *destination_kind(unsigned number) {
 /* host->router. Any thread. */
 struct router {
     const struct destination_kind *sole;  /* the destination of all keys: the upstream of a leaf (net/leaf); else NULL */
+    atomic_bool orders;                   /* ordered commands may have another home than this node */
     const struct rule *_Atomic rule;      /* which keys are decided; NULL: none */
     _Atomic int64_t rule_is_new_until_us; /* until then, commands wait for keys that change their kind (fence.h) */
     struct slot_map *slot_map;            /* which group has a merged key; NULL: the node is in no group */
     struct consensus *consensus;          /* the destinations' own state, which routing never looks into */
     struct group_state *grouped;
+    struct ordering *ordering;
     _Atomic int64_t event_classes; /* keyspace events that other nodes want */
     /* Queues a keyspace event for other nodes. The key's shard is locked. NULL: this host serves no other node. */
     void (*hold_event)(struct host *h, unsigned class, struct bytes stored_name, struct bytes item);

@@ -10,7 +10,7 @@
 #include "net/routing/cross_group/redo.h"
 #include "net/routing/forwarding/reply_posts.h"
 
-static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination};
+static const struct destination_kind *const KINDS[] = {&slots_destination, &consensus_destination, &ordered_destination};
 #define KIND_COUNT (sizeof KINDS / sizeof(const struct destination_kind *))
 
 struct router *routing_new(void) {

@@ -1,6 +1,7 @@
 #include "net/routing/routing.h"
 
 #include "core/hot.h"
+#include "net/engine/ordered.h"
 #include "net/routing/cross_group/cross_rename.h"
 #include "net/routing/locating/cross_slot.h"
 #include "net/routing/cross_group/fan_out.h"
@@ -14,6 +15,17 @@
 
 static INLINED bool has_destinations(const struct session *s) {
     return host_slot_map(s->host) || (host_rule(s->host) && !s->host->front) || session_has_forwarded(s);
+}
+
+INLINED void routing_run_in_own_group(struct call *call) {
+    if (unlikely(atomic_load_explicit(&call->session->host->router->orders, memory_order_relaxed)) && !call_is_plainly_local(call))
+        ordered_destination.run(call);
+    else
+        gate_run(call);
+}
+
+bool routing_uses_undeclared(const struct call *script, const struct call *command, bool has_written) {
+    return ordered_destination.uses_undeclared(script, command, has_written);
 }
 
 OUTLINED enum verdict routing_admit(struct call *call) {
@@ -66,7 +78,9 @@ static bool redirects(struct call *call, const struct key_groups *keys) {
 /* Returns the group that has all watched keys of the transaction, or GROUP_NONE. */
 static unsigned watching_group(const struct transaction *t, const struct slot_map *slot_map) {
     struct key_groups keys = {.slot_map = slot_map};
-    if (t->watches_elsewhere) return t->watches || t->is_watched_apart ? GROUP_NONE : t->watched_destination;
+    bool is_at_home = t->watches_elsewhere && destination_is_home(t->watched_destination);
+    if (t->watches_elsewhere)
+        return t->is_watched_apart ? GROUP_NONE : is_at_home ? GROUP_OWN : t->watches ? GROUP_NONE : t->watched_destination;
     for (const struct watching *w = t->watches; w && slot_map; w = w->next)
         key_groups_add(&keys, database_of(w->ref.name), database_shown(w->ref.name));
     return key_groups_is_here(&keys) ? GROUP_OWN : GROUP_NONE;
@@ -131,7 +145,9 @@ static void run_in_group(struct call *call, struct location *where, unsigned cha
     }
     if (is_exec && !follow_watches(call, where, changes)) return;
     note_located(s, keys, changes);
-    if (key_groups_is_here(keys) || is_lost) {
+    if (key_groups_is_here(keys)) {
+        routing_run_in_own_group(call);
+    } else if (is_lost) {
         gate_run(call);
     } else if (is_exec && where->local_only) {
         split_exec_begin(call, where, keys->group);
@@ -181,7 +197,7 @@ static void run_fresh(struct call *call) {
     else if (host_slot_map(s->host))
         run_in_group(call, &where, changes);
     else
-        gate_run(call);
+        routing_run_in_own_group(call);
     if (is_first_watch && s->transaction) s->transaction->watched_at = changes;
 }
 
@@ -206,7 +222,7 @@ static __attribute__((noinline)) void dispatch(struct call *call) {
     else if (routing_has_pending(s))
         batching_run(call);
     else if (wait_must_end(w) || (w->begun && !(call->command->flags & COMMAND_WAITS)))
-        gate_run(call);
+        routing_run_in_own_group(call);
     else
         run_fresh(call);
 }
@@ -215,7 +231,7 @@ static INLINED void route(struct call *call) {
     if (unlikely(has_destinations(call->session)))
         dispatch(call);
     else
-        gate_run(call);
+        routing_run_in_own_group(call);
 }
 
 static __attribute__((noinline)) void count_and_route(struct call *call) {

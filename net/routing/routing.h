@@ -45,6 +45,9 @@ bool routing_needs_fence(const struct call *call);
 enum verdict routing_fence(struct call *call, const struct description *d);
 enum verdict routing_fence_all(struct call *waiter, const struct call *calls, size_t count) MUST_CHECK;
 
+/* Call it before a script with session.has_claimed_keys uses an undeclared key. It may wait. False: the script must begin anew. */
+bool routing_uses_undeclared(const struct call *script, const struct call *command, bool has_written);
+
 /* ----------------------------------------- a client with forwarded requests */
 
 bool routing_has_pending(const struct session *s);
@@ -61,6 +64,8 @@ bool routing_collect(struct session *s, struct buf *out); /* appends the replies
 bool routing_is_done(const struct session *s);            /* the client was parked only for these replies, and has no command to retry */
 bool routing_hold_monitor_lines(struct session *s, struct bytes lines); /* queues them behind pending requests; false: none is pending */
 void routing_end_session(struct session *s);
+/* Takes a remote session's ordered request back, if that blocks or has not left yet. Its reply is then the error UNBLOCKED. */
+void routing_withdraw(struct session *s);
 /* Call it when a client is gone. Returns true if its command must not stop halfway: routing then finishes it, and frees the session
  * (detached.h). */
 bool routing_detach(struct session *s);

@@ -118,7 +118,7 @@ static void open_server(struct trial *t, uint32_t index) {
         s->migrator = migrator_new(&s->host, wakers[PART_MIGRATOR]);
         struct thread_port ports[RUNNERS];
         for (unsigned i = 0; i < RUNNERS; i++) ports[i] = (struct thread_port){.wake = wakers->ring, .arg = wakers[PART_RUNNERS + i].arg};
-        s->serving = serving_new(&s->host, wakers[PART_SERVING], ports, RUNNERS);
+        s->serving = grouped_serving_new(&s->host, wakers[PART_SERVING], ports, RUNNERS);
     }
     rule_file_read(&s->host);
     rule_participant_wake_by(host_consensus(&s->host)->rule_participant, wakers[PART_RULE_CHANGE]);
@@ -163,7 +163,7 @@ void server_lost(struct trial *t, uint32_t index, bool has_died) {
         connection_close(&s->own);
         buf_fini(&s->pushed);
         if (s->voting) voting_close(s->voting);
-        if (s->serving) serving_free(s->serving);
+        if (s->serving) grouped_serving_free(&s->host, s->serving);
         if (s->migrator) migrator_free(s->migrator);
         worker_fini(&s->worker);
         host_fini(&s->host);

@@ -119,7 +119,8 @@ def test_a_store_that_takes_no_writes(tmp_path):
 
 @pytest.mark.parametrize("option, value, name", [("--final-deletes", "sess: 60", "final-deletes"), ("--ask-peers", "sess:", "ask-peers"),
                                                  ("--cache-keys", "c:", "cache-keys"), ("--user", "shop on >pw +get", "users"),
-                                                 ("--object-store", "file://FOLDER", "object-store")])
+                                                 ("--object-store", "file://FOLDER", "object-store"),
+                                                 ("--local-keys", "hits:", "local-keys"), ("--sequencer-region", "eu", "sequencer-region")])
 def test_an_option_that_differs_shows_on_both_nodes(tmp_path, option, value, name):
     with Web(2, own={1: [option, value.replace("FOLDER", str(tmp_path))]}) as cluster:
         for i in range(2):

@@ -14,6 +14,7 @@
 #include "net/engine/command.h"
 #include "net/node/mesh.h"
 #include "net/options/options.h"
+#include "net/ordered/ordering.h"
 #include "net/decided/raft/voter_status.h"
 #include "net/decided/destination.h"
 
@@ -332,8 +333,25 @@ static bool may_leave(struct call *call) {
     return leaves;
 }
 
+static void stop_yielding(struct session *s, void *state) {
+    (void)state;
+    ordering_yield(s->host, false);
+}
+
+/* Other members' ordered commands must run elsewhere before this node refuses writes. Returns false if the call is parked. */
+static bool has_yielded(struct call *call) {
+    static const struct wait_reason YIELD = {.name = "hand-over", .state_bytes = sizeof(int64_t), .cancel = stop_yielding};
+    struct session *s = call->session;
+    const int64_t *kept = wait_state(s, &YIELD);
+    int64_t until_us = kept ? *kept : call->mono_us + 2 * ORDERING_TIMEOUT_US;
+    if (call->in_transaction || s->wait.begun || call->mono_us >= until_us || ordering_has_yielded(s->host)) return true;
+    if (!kept) ordering_yield(s->host, true);
+    *(int64_t *)call_park(call, &YIELD, call->mono_us + LEAVE_LOOK_US / 10) = until_us;
+    return false;
+}
+
 static void anneal_leave(struct call *call) {
-    if (call->session && !may_leave(call)) return; /* only a client can wait */
+    if (call->session && !(has_yielded(call) && may_leave(call))) return; /* only a client can wait */
     node_leave(call->node);
     resp_status(call->out, "OK");
 }

@@ -97,6 +97,10 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     e->call->passes_secret |= secret_is_in(&call);
     if (gate_admit(&call) != GATE_RUN) return NULL;
     if (is_unplaced(e) && (e->goes_to = fence_sends_script(&call))) return "The script goes to the group of its keys.";
+    if (s->has_claimed_keys && !dry_run_is_declared(e->call, &call) && !routing_uses_undeclared(e->call, &call, e->holding.writes)) {
+        e->goes_to = GROUP_OWN;
+        return "The script goes to the sequencer.";
+    }
     if (c->flags & COMMAND_EVERY_SHARD && stops_to_prefetch(e, &call)) return "The script begins anew.";
     e->held = holding_add(&e->holding, &call);
     if (e->holding.count) locate_keep_rule(s->host);
@@ -313,7 +317,7 @@ static struct script_job *job_new(const struct call *call) {
     j->worker.host = s->host;
     j->session = (struct session){.host = s->host, .worker = &j->worker, .id = s->id, .resp3 = s->resp3, .background = true,
                                   .database = s->database, .has_awaited = s->has_awaited, .no_evict = s->no_evict,
-                                  .last = call->command, .request_slot = s->request_slot};
+                                  .last = call->command, .request_slot = s->request_slot, .has_claimed_keys = s->has_claimed_keys};
     login_copy(&j->session, s);
     restrictions_copy(&j->session, s);
     j->session.dependencies = dependencies_keep(s->dependencies);

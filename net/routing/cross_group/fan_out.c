@@ -204,7 +204,8 @@ static void send_to_used(struct call *call, struct fan_out_state *st) {
     bool is_token = call->command->fan_out == FAN_OUT_TOKEN;
     for (unsigned destination = GROUP_OWN + is_token; s->routing && destination < s->routing->sender_count; destination++) {
         struct sender *c = s->routing->senders[destination];
-        enum writes_there writes = c ? route_writes_of(c->route, c, is_token) : WROTE_NOTHING;
+        if (is_token && destination_is_home(destination)) continue; /* this node has their writes */
+        enum writes_there writes = c ? route_writes_of(c->route, c, is_token || destination_is_home(destination)) : WROTE_NOTHING;
         if (writes == WROTE_ON_LOST_NODE && !st->sum.len)
             buf_put_str(
                 &st->sum,

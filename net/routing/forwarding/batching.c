@@ -33,10 +33,11 @@ static bool may_publish_at(const struct session_routing *f, unsigned destination
 /* The local part of a split command takes the route to this node. Local commands follow it there, or they would overtake it. */
 static bool can_batch_in_groups(const struct call *call, const struct key_groups *keys, unsigned flags) {
     struct session_routing *f = call->session->routing;
+    if (f->home && f->target.destination == f->home && !keys->has_wild_pattern) return ordered_destination.can_batch(call);
     if (f->blocks || call->session->cluster_port || keys->has_wild_pattern || call->command->watches) return false;
     if (keys->is_cross_group) {
         f->target.how = TARGET_SPLIT;
-        return split_is_by_key(call->command->split);
+        return split_is_by_key(call->command->split) && !f->home;
     }
     if (f->target.destination != GROUP_OWN) return true;
     if (!has_unsent_to(f, GROUP_OWN)) f->target.how = TARGET_HERE;
@@ -55,6 +56,7 @@ static bool can_batch_keys(const struct call *call) {
     const struct key_groups *keys = &where.key_groups;
     enum key_kinds kind = where.used & KEYS_DECIDED ? KEYS_DECIDED : KEYS_MERGED;
     unsigned destination = kind == KEYS_DECIDED ? DESTINATION_LEADER : keys->has_keys ? keys->group : GROUP_OWN;
+    if (f->home && kind == KEYS_MERGED && key_groups_is_here(keys)) destination = f->home;
     f->target = (struct batch_target){TARGET_FORWARDED, destination, keys->slot};
     if (where.used == KEYS_BOTH || where.local_only || !may_add_kind(s, kind)) return false;
     if ((flags & COMMAND_PUBLISHES && !may_publish_at(f, destination)) || (flags & COMMAND_SCRIPT && f->defers_message)) return false;
@@ -111,12 +113,12 @@ void batching_run(struct call *call) {
     struct session *s = call->session;
     struct batch_target to = s->routing->target;
     if (to.how == TARGET_HERE)
-        gate_run(call);
+        routing_run_in_own_group(call);
     else if (to.how == TARGET_SPLIT)
         multi_key_begin(call);
     else if (to.how == TARGET_DEFERRED)
         defer_message(call);
-    else if (to.destination == DESTINATION_LEADER || to.destination == GROUP_OWN)
+    else if (to.destination < GROUP_FIRST_OTHER)
         forward_call(call, (struct forward_options){.destination = to.destination});
     else
         forward_read(call, to.destination, to.slot);

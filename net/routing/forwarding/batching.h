@@ -14,6 +14,7 @@ static inline void note_located(struct session *s, const struct key_groups *keys
     session_routing(s)->located_at = key_groups_is_here(keys) && !keys->is_frozen && !keys->is_incoming ? changes : 0;
 }
 
-void batching_run(struct call *call); /* for a call that routing_admit_behind has admitted */
+void routing_run_in_own_group(struct call *call); /* here, or at the home of its keys if it is ordered */
+void batching_run(struct call *call);             /* for a call that routing_admit_behind has admitted */
 
 #endif

@@ -133,6 +133,10 @@ struct forwarded *forward_add(struct session *s, const struct forward_options *k
     e->is_reported = kind->is_reported;
     e->holds_posts = f->writes && !kind->is_alone && has_unsent_beside(f, c);
     f->is_alone = kind->is_alone;
+    if (!f->home && destination_is_home(kind->destination)) {
+        f->home = kind->destination;
+        ordered_destination.begin_batch(s);
+    }
     f->count++;
     f->kinds |= kind->destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED;
     f->blocks |= kind->blocks;
@@ -294,6 +298,8 @@ static void end_batch(struct session *s) {
     if (f->start.command && !f->blocks)
         command_waited(s, f->start.command, bytes_of(f->start.key, f->start.key_len), node_now(s->host->node).mono_us - f->start.at_us);
     f->start.command = NULL;
+    if (f->home) ordered_destination.end_batch(s);
+    f->home = 0;
     if (f->holds_messages) outbox_pause(s->outbox, false);
     f->count = f->bytes = 0;
     f->kinds = KEYS_NONE;
@@ -399,6 +405,11 @@ bool routing_collect(struct session *s, struct buf *out) {
     return true;
 }
 
+void routing_withdraw(struct session *s) {
+    struct forwarded *e = routing_has_pending(s) ? s->routing->first : NULL;
+    if (e && s->routing->home && s->routing->is_sent && s->routing->count == 1 && e->is_reported) route_withdraw(e);
+}
+
 bool routing_awaits_only_reads(const struct session *s) { return routing_has_pending(s) && !s->routing->writes && !s->wait.argc; }
 
 bool routing_is_done(const struct session *s) { return session_has_forwarded(s) && (!s->wait.argc || s->closing) && !s->routing->first; }
@@ -408,6 +419,7 @@ void routing_end_session(struct session *s) {
     dependencies_drop(s->dependencies);
     s->dependencies = NULL;
     if (!f) return;
+    if (f->home) ordered_destination.end_batch(s);
     for (size_t destination = 0; destination < f->sender_count; destination++)
         if (f->senders[destination]) carrier_of(s)->drop_sender(f->senders[destination]);
     if (f->sender_count) worker_drop_ready(s->worker, s); /* a carrier may wake a client that has taken its last reply already */

@@ -38,6 +38,8 @@ struct session_routing {
         size_t key_len;
         uint8_t key[128];
     } start;
+    unsigned home;   /* the destination of the batch's ordered commands, which later ones of the own group follow; 0: it has none */
+    int64_t home_us; /* since when */
     bool is_sent, is_alone;
     bool blocks, writes;  /* true for any request of the batch */
     enum key_kinds kinds; /* of the keys of the batch */

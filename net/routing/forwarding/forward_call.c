@@ -17,7 +17,7 @@ static void put_dependencies(struct session *s, const struct command *c, const s
     struct buf items = {0};
     unsigned group = 0;
     while (f->senders[group] != f->last->sender) group++;
-    if (group == DESTINATION_LEADER) return;
+    if (group == DESTINATION_LEADER || destination_is_home(group)) return;
     monotonic_pack(&call, dependency_group(host_slot_map(s->host)->names[group].text), &items);
     forward_put(s, 0, NULL, 0);
     pack_text(&f->last->bytes, buf_bytes(&items));

@@ -12,6 +12,7 @@
  *   LEAVE                              asks for GOODBYE
  *   FACTS    text                      recent purges and other global state (net/groups/global_state.h) that later requests must see
  *   RESUME   session                   answers PAUSED, once the client has read its replies
+ *   LATE                               the serving end puts it in front of a message whose writes it lacks, so its requests get TRYAGAIN
  *
  *   request := session number database flags request-tag watches user rules libraries count script* (unnamed argc argument*)*
  *
@@ -20,7 +21,7 @@
  * serving end has not run them all. `0 0 text` precedes each command of a leaf: its dependencies
  * (engine/dependencies.h).
  *
- * The serving end (serving/downstream.h) is the Raft leader, or a node of another group. It sends:
+ * The serving end (serving/downstream.h) is the Raft leader, a node of another group, or the home of ordered commands. It sends:
  *   REPLY    reply                     reply := session number database flags bytes posts reads lasts-ms
  *   WELCOME  lineage is-whole          answers HELLO, after the replies since `seen`. is-whole: no unanswered logged request has run
  *   INDEX    index                     all replies up to this Raft log entry were sent; also the leader's heartbeat
@@ -86,6 +87,7 @@ enum forwarding_item {
     ITEM_EVENTS_SINCE,
     ITEM_COPIES_PING, /* these two: copy_streams.h */
     ITEM_COPY_FORGET,
+    ITEM_LATE,
     FORWARDING_ITEMS
 };
 enum serving_item {

@@ -36,8 +36,8 @@ struct route {
     struct table senders;
     struct sender *last_sender; /* the last one that got a reply; may be NULL */
     struct mem_account account;
-    uint64_t sender_numbers, open_count; /* open_count: senders with open requests */
-    struct sorted scripts;               /* hashes of the scripts sent on this stream */
+    uint64_t sender_numbers;
+    struct sorted scripts; /* hashes of the scripts sent on this stream */
     int64_t wanted_events;
     unsigned wants; /* enum want */
     struct buf out;
@@ -47,6 +47,7 @@ struct route {
     struct route_counts counts;
     uint64_t messages; /* sent on this stream */
     enum busy busy;
+    bool holds_blocking;
     int64_t expiries_ms; /* since when this node wants the event `expired`; 0: it does not */
     struct event_cursor cursor;
 };
@@ -69,7 +70,7 @@ static void end_forwarded(struct route *r, struct sender *c, enum forwarded_stat
     struct forwarded *ended = c->open;
     c->open = ended->later;
     atomic_store_explicit(&ended->state, state, memory_order_release);
-    r->open_count -= !c->open;
+    r->link.open_count -= !c->open;
     r->counts.commands_refused += state == FORWARDED_REFUSED;
     r->counts.commands_unknown += state == FORWARDED_UNKNOWN;
 }
@@ -93,6 +94,17 @@ static void refuse_busy(struct route *r, struct sender *c) {
         c->open->database = atomic_load(&c->session->database);
         end_forwarded(r, c, FORWARDED_REPLIED);
     }
+    worker_add_ready(c->worker, c->session);
+}
+
+static void end_withdrawn(struct route *r, struct sender *c) {
+    struct forwarded *e = c->open;
+    if (!e || !e->is_withdrawn || atomic_load(&e->state) != FORWARDED_WAITS) return;
+    fifo_remove(&r->queue, &c->queued);
+    e->bytes.len = 0;
+    resp_error(&e->bytes, "UNBLOCKED the request was withdrawn");
+    e->keeps_database = true;
+    end_forwarded(r, c, FORWARDED_REPLIED);
     worker_add_ready(c->worker, c->session);
 }
 
@@ -174,11 +186,16 @@ static bool upload(struct route *r, struct sender *c) {
     return c->uploaded == e->bytes.len;
 }
 
+static bool may_block(const struct forwarded *e) {
+    while (e && !e->blocks) e = e->later;
+    return e;
+}
+
 static void send_queued(struct route *r) {
     for (struct fifo_link *link = r->queue.first, *next; link && has_room(r); link = next) {
         struct sender *c = link->item;
         next = link->behind;
-        if (c->open && !upload(r, c)) continue;
+        if (c->open && ((r->holds_blocking && may_block(c->open)) || !upload(r, c))) continue;
         fifo_remove(&r->queue, link);
         put_requests(r, c->open);
         send_out(r);
@@ -203,10 +220,10 @@ static void send_batch(struct sender *c) {
     struct forwarded *first = c->unsent;
     c->unsent = NULL;
     pthread_mutex_lock(&r->lock);
-    if (!r->link.is_welcome && r->kind->is_reachable && !r->open_count) reset_timeout(r);
+    if (!r->link.is_welcome && r->kind->is_reachable && !r->link.open_count) reset_timeout(r);
     c->open = first;
     c->uploaded = 0;
-    r->open_count++;
+    r->link.open_count++;
     for (const struct forwarded *e = first; e; e = e->later) {
         r->counts.commands++;
         r->link.has_tracked |= e->tracks;
@@ -243,6 +260,16 @@ static void unblock(struct forwarded *e, bool error) {
     gossip_streams_flush(gossip_of(r));
 }
 
+void route_withdraw(struct forwarded *e) {
+    struct route *r = e->sender->route;
+    pthread_mutex_lock(&r->lock);
+    bool is_new = !e->is_withdrawn;
+    e->is_withdrawn = true;
+    end_withdrawn(r, e->sender);
+    pthread_mutex_unlock(&r->lock);
+    if (is_new && e->blocks) unblock(e, true);
+}
+
 static void resume(struct forwarded *paused) {
     struct route *r = paused->sender->route;
     pthread_mutex_lock(&r->lock);
@@ -272,7 +299,7 @@ static void drop_sender(struct sender *c) {
     pthread_mutex_lock(&r->lock);
     table_remove(&r->senders, remote_hash(c->number), c, &r->account);
     r->last_sender = NULL;
-    r->open_count -= c->open != NULL;
+    r->link.open_count -= c->open != NULL;
     fifo_remove(&r->queue, &c->queued);
     if (r->link.is_welcome) {
         pack_number(&r->out, ITEM_END);
@@ -305,7 +332,7 @@ static void open_stream(struct route *r) {
     pack_number(&r->out, ITEM_HELLO);
     pack_number(&r->out, r->link.host->run_id[0]);
     lineage_pack(&r->out, r->lineage);
-    pack_number(&r->out, r->open_count || events_chosen(r->link.host) ? r->seen : 0);
+    pack_number(&r->out, r->link.open_count || events_chosen(r->link.host) ? r->seen : 0);
     token_pack(&r->out, &r->link.last_token);
     put_first_wants(r);
     if (r->kind->put_awaits) r->kind->put_awaits(&r->link, &r->out);
@@ -323,7 +350,7 @@ void forwarded_forget_pieces(struct host *h, struct forwarded *e) {
 static void forget_pieces(struct route *r) {
     size_t at = 0;
     r->pieces_end = 0;
-    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));) {
+    for (struct sender *c; r->link.open_count && (c = table_next(&r->senders, &at));) {
         c->uploaded = 0;
         for (struct forwarded *e = c->open; e; e = e->later) forwarded_forget_pieces(r->link.host, e);
     }
@@ -351,7 +378,7 @@ static void lose_stream(struct route *r) {
 
 static void give_all_up(struct route *r) {
     size_t at = 0;
-    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));) give_up(r, c);
+    for (struct sender *c; r->link.open_count && (c = table_next(&r->senders, &at));) give_up(r, c);
 }
 
 void route_set_target(void *route, uint64_t node) {
@@ -390,6 +417,27 @@ void route_leave(struct route *r) {
     if (r->link.is_welcome) pack_number(&r->out, ITEM_LEAVE);
     r->link.has_left |= r->link.is_welcome;
     send_out(r);
+    pthread_mutex_unlock(&r->lock);
+}
+
+bool route_close(struct route *r, bool is_forced) {
+    size_t at = 0;
+    pthread_mutex_lock(&r->lock);
+    bool closes = is_forced || !r->link.is_welcome;
+    if (closes) close_stream(r);
+    if (is_forced) r->link.node = 0;
+    for (struct sender *c; closes && r->link.open_count && (c = table_next(&r->senders, &at));)
+        if (may_have_run(c->open)) give_up(r, c);
+    if (!closes && !r->link.has_left) pack_number(&r->out, ITEM_LEAVE);
+    r->link.has_left |= !closes;
+    send_out(r);
+    pthread_mutex_unlock(&r->lock);
+    return closes;
+}
+
+void route_hold_blocking(struct route *r) {
+    pthread_mutex_lock(&r->lock);
+    r->holds_blocking = true;
     pthread_mutex_unlock(&r->lock);
 }
 
@@ -530,7 +578,7 @@ static void take_pause(struct route *r, uint64_t remote) {
 
 static bool has_tracked_forwarded(const struct route *r) {
     size_t at = 0;
-    for (const struct sender *c; r->open_count && (c = table_next(&r->senders, &at));)
+    for (const struct sender *c; r->link.open_count && (c = table_next(&r->senders, &at));)
         for (const struct forwarded *e = c->open; e; e = e->later)
             if (e->tracks) return true;
     return false;
@@ -548,7 +596,7 @@ static void take_welcome(struct route *r, struct unpacker *u) {
     r->behind_us = 0;
     put_wants(r);
     if (r->wants & WANT_CHANGED) tracking_elsewhere_flushed(r->link.host->trackers);
-    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));) {
+    for (struct sender *c; r->link.open_count && (c = table_next(&r->senders, &at));) {
         if (!is_whole && may_have_run(c->open)) give_up(r, c);
         if (c->open) fifo_add(&r->queue, &c->queued, c);
     }
@@ -573,7 +621,7 @@ static void take_busy(struct route *r, struct unpacker *u) {
     r->busy = (enum busy)unpack_at_most(u, BUSY_FUNCTION);
     uint64_t taken = unpack_number(u);
     if (!r->busy || u->bad) return;
-    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));)
+    for (struct sender *c; r->link.open_count && (c = table_next(&r->senders, &at));)
         if (c->open && (c->queued.item || c->message > taken)) refuse_busy(r, c);
     pack_number(&r->out, ITEM_BUSY_SEEN);
     send_out(r);
@@ -588,9 +636,15 @@ static void take_killed(struct route *r, struct unpacker *u) {
 static void take_goodbye(struct route *r, struct unpacker *u) {
     size_t at = 0;
     r->link.last_token = token_unpack(u);
-    for (struct sender *c; r->open_count && (c = table_next(&r->senders, &at));)
+    for (struct sender *c; r->link.open_count && (c = table_next(&r->senders, &at));) {
         for (struct forwarded *e = c->open; e; e = e->later) atomic_store_explicit(&e->state, FORWARDED_WAITS, memory_order_relaxed);
+        end_withdrawn(r, c);
+    }
     lose_stream(r);
+}
+
+static void take_stale(const struct route *r, unsigned slot) {
+    if (!destination_is_home(r->link.number)) hot_invalidate(&host_slot_map(r->link.host)->staleness, slot);
 }
 
 static void take_item(struct route *r, struct unpacker *u) {
@@ -631,7 +685,7 @@ static void take_item(struct route *r, struct unpacker *u) {
         tracking_elsewhere_flushed(r->link.host->trackers);
         break;
     case ITEM_STALE:
-        hot_invalidate(&host_slot_map(r->link.host)->staleness, (unsigned)unpack_at_most(u, SLOTS));
+        take_stale(r, (unsigned)unpack_at_most(u, SLOTS));
         break;
     case ITEM_COPY_INVALID:
     case ITEM_COPIES_SUSPECT:

@@ -39,6 +39,7 @@ struct forwarded {
     bool is_muted;       /* the client wants no reply */
     bool is_reported;    /* the request is a whole command, which its report counts */
     bool was_killed;     /* guarded */
+    bool is_withdrawn;   /* guarded; see route_withdraw */
     bool holds_posts;    /* its messages wait in `posts` for the earlier replies of other destinations */
     bool keeps_database; /* its reply does not change the client's database */
     size_t counted;      /* bytes of a long reply charged to the quota (quota.h) */
@@ -113,6 +114,7 @@ struct route_link {
     bool has_tracked;      /* a request on this stream has asked to track its keys */
     bool is_for_expiries;
     int64_t heard_us, aimed_us, trip_ms;
+    uint64_t open_count;              /* senders with open requests */
     uint64_t preamble_at, relayed_at; /* for put_preamble; 0 on a new stream */
 
     uint64_t served_by;             /* the node of the last WELCOME */
@@ -124,6 +126,11 @@ static inline int64_t route_silence_us(const struct route_link *l) { return node
 struct route_link route_look(struct route *r);
 uint64_t route_tell(struct route *r, struct bytes item); /* sends an item, and returns its stream; 0: there is none */
 void route_leave(struct route *r);                       /* closes the stream gracefully, so that no request fails */
+/* Like route_leave, but also closes a stream that has taken no requests yet, or any if `is_forced`. Requests that have not run wait for the
+ * next node. Returns true if no stream is left. */
+bool route_close(struct route *r, bool is_forced);
+void route_hold_blocking(struct route *r); /* from now on, batches that may block are not sent */
+void route_withdraw(struct forwarded *e);  /* see routing_withdraw; it is the only request of its batch */
 
 extern const struct carrier route_carrier; /* call gossip_streams_flush after `send` */
 /* Tells whether the sender has written, and whether its current node took those writes. `forgets` resets WROTE_ON_LOST_NODE. */

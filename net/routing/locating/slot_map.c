@@ -17,7 +17,7 @@ struct slot_map *slot_map_new(struct node *node, const char *group) {
     a->thawed_ms = mem_zero(node->shard_count, sizeof *a->thawed_ms);
     a->trusted_until_us = INT64_MAX;
     a->names[GROUP_OWN] = group_named(bytes_str(group));
-    atomic_store(&a->named, GROUP_OWN + 1);
+    atomic_store(&a->named, GROUP_FIRST_OTHER);
     atomic_store(&a->changes, 1);
     lock_init(&a->lock, LOCK_SLOT_MAP);
     return a;

@@ -18,7 +18,7 @@ struct group_id {
 struct group_id group_named(struct bytes text); /* empty if the name is invalid */
 static inline bool group_is(const struct group_id *a, const struct group_id *b) { return strcmp(a->text, b->text) == 0; }
 
-enum { GROUP_NONE = 0, GROUP_OWN = 1, GROUP_NUMBERS = 256 };
+enum { GROUP_NONE = 0, GROUP_OWN = 1, GROUP_FIRST_OTHER = 4, GROUP_NUMBERS = 256 }; /* destination.h has the numbers between */
 
 #define SLOT_FROZEN_AT 16
 #define SLOT_FROZEN (7U << SLOT_FROZEN_AT) /* bits of slot_map.words: 0, or n if 2^(n-1) shards are frozen */

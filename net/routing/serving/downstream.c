@@ -63,7 +63,10 @@ static bool skip_session_item(struct unpacker *u, uint64_t *session) {
 
 /* Takes the items at the front that concern one session. A malformed one takes the rest, and fails when it is read. */
 static struct session_items take_session_items(const struct downstream *peer, struct unpacker *from) {
-    struct session_items items = {{from->rest.data, 0}, 0, peer->messages, peer->stage, peer->wants, peer->listener, peer->scripts};
+    struct session_items items = {{from->rest.data, 0}, 0,
+                                  peer->messages,       peer->stage,
+                                  peer->wants,          peer->listener,
+                                  peer->scripts,        .is_late = peer->late_message && peer->late_message == peer->messages};
     struct unpacker u = *from;
     for (uint64_t next; unpack_more(&u) && skip_session_item(&u, &next) && (!items.bytes.len || next == items.session);) {
         items.bytes.len += from->rest.len - u.rest.len;
@@ -80,7 +83,7 @@ static void take_hello(struct downstreams *peers, struct downstream *peer, struc
     peer->token = token_unpack(u);
     peer->stage = DOWNSTREAM_GREETED;
     peer->since_us = node_now(peers->worker->host->node).mono_us;
-    for (struct downstream *other = peers->first, *next; other; other = next) {
+    for (struct downstream *other = peers->first, *next; other && !peers->owner->keeps_earlier_streams; other = next) {
         next = other->next;
         if (other != peer && other->node == peer->node) downstream_close(peers, other);
     }
@@ -88,7 +91,9 @@ static void take_hello(struct downstreams *peers, struct downstream *peer, struc
 
 static void take_stream_item(struct downstreams *peers, struct downstream *peer, struct unpacker *u) {
     enum forwarding_item item = (enum forwarding_item)unpack_at_most(u, FORWARDING_ITEMS - 1);
-    if ((item == ITEM_HELLO) != (peer->stage == DOWNSTREAM_OPEN) || u->bad) {
+    if (item == ITEM_LATE) {
+        peer->late_message = peer->messages;
+    } else if ((item == ITEM_HELLO) != (peer->stage == DOWNSTREAM_OPEN) || u->bad) {
         unpack_fail(u);
     } else if (item == ITEM_HELLO) {
         take_hello(peers, peer, u);
@@ -131,6 +136,7 @@ bool downstreams_try_pass_on(struct downstreams *peers, uint64_t stream, struct 
     struct session_items items = take_session_items(peer, &(struct unpacker){message, false});
     if (items.bytes.len < message.len) return false;
     items.message = ++peer->messages;
+    items.is_late = false;
     return peers->owner->pass_on(peers, peer, &items);
 }
 

@@ -1,8 +1,8 @@
 /* A **downstream** is a node that forwards requests here, on one stream (forwarding/protocol.h). This file reads the items that concern the
  * whole stream, and passes those of each session on to its runner (served_sessions.h).
  *
- * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/decided/leadership.c), or the serving code of a node in a
- * group (net/groups/serving.h). Threads: one at a time, unless a field says otherwise. */
+ * The **owner** of the downstreams sends their `out`. It is the Raft leader (net/decided/leadership.c), or serving.h.
+ * Threads: one at a time, unless a field says otherwise. */
 #ifndef ANNEAL_NET_ROUTING_SERVING_DOWNSTREAM_H
 #define ANNEAL_NET_ROUTING_SERVING_DOWNSTREAM_H
 
@@ -20,8 +20,11 @@ struct downstream {
     struct worker *worker; /* the owner's */
     uint64_t stream, node, messages;
     enum downstream_stage stage;
-    int64_t since_us; /* when GREETED or LEAVING began */
-    bool has_failed;  /* the owner must close it, and send nothing more */
+    int64_t since_us;      /* when GREETED or LEAVING began */
+    bool has_failed;       /* the owner must close it, and send nothing more */
+    bool has_written;      /* its requests have; the owner resets it */
+    uint64_t late_message; /* the last one with LATE */
+    uint64_t writer;       /* of the listener's next invalidation */
 
     /* From HELLO and WANT. */
     uint64_t origin, seen;
@@ -42,8 +45,8 @@ struct downstream {
     /* The state of other files. Each pointer may be NULL. */
     struct forwarded_scripts *scripts;
     struct session *listener;                 /* tracks keys for the downstream, in a group */
-    struct group_served_list *served_list;    /* net/groups/runners.h */
-    struct relayed_writes *relayed;           /* net/groups/relayed_writes.h */
+    struct group_served_list *served_list;    /* runners.h */
+    struct relayed_writes *relayed;           /* relayed_writes.h */
     struct downstream_copies *_Atomic copies; /* invalidation/copy_streams.h. Any thread */
     pthread_mutex_t copies_lock;              /* held to create, add to or end `copies` */
     struct event_progress {                   /* net/groups/event_stream.h */
@@ -61,6 +64,7 @@ struct session_items {
     unsigned wants;
     struct session *listener;
     struct forwarded_scripts *scripts;
+    bool is_late;
 };
 
 struct downstreams {
@@ -76,16 +80,18 @@ struct downstream_owner {
     void (*take_item)(struct downstreams *peers, struct downstream *peer, enum forwarding_item item, struct unpacker *u);
     void (*follow_wants)(struct downstreams *peers);                    /* a downstream has changed its WANT, or has closed */
     void (*retire)(struct downstreams *peers, struct downstream *peer); /* ends the sessions of a closed one, and then frees it */
+    bool keeps_earlier_streams;
 };
 
 struct downstream *downstreams_find(const struct downstreams *peers, uint64_t stream); /* NULL: there is none */
-/* A new stream opens a downstream, and its HELLO closes the earlier ones of that node. */
+/* A new stream opens a downstream, and its HELLO closes the earlier ones of that node, unless the owner keeps them. */
 void downstreams_take_mail(struct downstreams *peers, struct mailbox *mail);
 /* Passes a message on if it has only the items of one session of a welcome downstream. Any locks may be held. */
 bool downstreams_try_pass_on(struct downstreams *peers, uint64_t stream, struct bytes message);
 void downstreams_fini(struct downstreams *peers);
 
 static inline struct gossip *downstream_gossip(const struct downstream *peer) { return node_wide(host_front(peer->worker->host)->node); }
+static inline bool downstream_is_own(const struct downstream *peer) { return peer->origin == peer->worker->host->run_id[0]; }
 /* Sends an item ahead of `out`, from within a slow script. The next tick of this node's routes flushes it. Any thread. */
 void downstream_send_at_once(const struct downstream *peer, enum serving_item kind, uint64_t a, uint64_t b);
 void downstream_count_unsent(struct downstream *peer);                     /* after `out` or held_bytes has changed */

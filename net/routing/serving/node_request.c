@@ -72,7 +72,7 @@ bool node_requests_add(struct node_requests *all, const struct session_items *fr
     struct node_request *r = &all->at[all->count];
     struct unpacker u = {request, false};
     uint64_t session = unpack_number(&u);
-    *r = (struct node_request){.number = unpack_number(&u), .is_logged = is_logged};
+    *r = (struct node_request){.number = unpack_number(&u), .is_logged = is_logged, .is_late = from->is_late};
     r->has_same_head = all->count && begins_with(u.rest, r[-1].head->packed);
     r->head = r->has_same_head ? r[-1].head : &all->heads[all->count];
     if (!r->has_same_head) read_head(&(struct unpacker){u.rest, false}, &all->heads[all->count]);

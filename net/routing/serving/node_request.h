@@ -20,7 +20,7 @@ struct node_request {
     size_t bytes; /* of its allocation; 0: it has none, and points into the message */
     uint64_t number;
     const struct node_head *head;
-    bool is_logged, was_killed;
+    bool is_logged, was_killed, is_late;
     bool has_same_head;    /* as the session's last request */
     struct bytes commands; /* those that have not begun */
     struct attached attached;

@@ -224,6 +224,13 @@ static void drop(struct node_session *v, struct node_request *r) {
     mem_free(r);
 }
 
+/* GOODBYE then tells its node that it has not run. */
+static bool was_withdrawn(const struct node_session *v) {
+    struct bytes reply = buf_bytes(&v->base.out);
+    return v->served->stage == DOWNSTREAM_LEAVING && reply_is_error(reply) &&
+           error_has_code(bytes_of(reply.data + 1, reply.len - 1), "UNBLOCKED");
+}
+
 static void reply_or_park(struct node_session *v, struct node_request *r) {
     if (v->request->must_be_undone) {
         v->served->runner->stopped = (struct forwarded_id){v->served->whole->origin, v->number, r->number};
@@ -231,7 +238,7 @@ static void reply_or_park(struct node_session *v, struct node_request *r) {
     }
     v->parked = v->base.client->wait.parked ? keep(v, r) : NULL;
     if (v->parked) return;
-    put_reply(v, r);
+    if (!was_withdrawn(v)) put_reply(v, r);
     drop(v, r);
 }
 
@@ -244,6 +251,8 @@ static void begin(struct remote_session *s, struct remote_task *task) {
         resp_error(&s->out, "ERR " SCRIPTS_TOO_LONG);
     else if (r->was_killed)
         resp_error(&s->out, "ERR " SCRIPTS_KILLED);
+    else if (r->is_late)
+        resp_error(&s->out, "TRYAGAIN the home of the key has not got the earlier writes of this node yet; see ANNEAL NODES");
     else
         run_commands(v, r);
     reply_or_park(v, r);

@@ -238,6 +238,11 @@ bool served_is_idle(const struct served_sessions *served) {
     return !served->flow.long_replies.turns.first;
 }
 
+void served_withdraw(struct served_sessions *served) {
+    size_t slot = 0;
+    for (const struct node_session *v; (v = table_next(&served->sessions, &slot));) routing_withdraw(v->base.client);
+}
+
 void served_drop_long_requests(struct served_sessions *served) {
     size_t slot = 0;
     for (struct node_session *v; (v = table_next(&served->sessions, &slot));) drop_charged(served, &v->long_request);

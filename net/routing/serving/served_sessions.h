@@ -64,7 +64,8 @@ void node_runner_fini(struct node_runner *r);                    /* its sessions
 bool served_take(struct served_sessions *served, const struct session_items *items);
 bool served_has_aside(const struct served_sessions *served, const uint64_t *session); /* NULL stands for any session */
 bool served_is_idle(const struct served_sessions *served);                            /* no unanswered request has changed anything */
-void served_count_unsent(struct served_sessions *served);                             /* after the owner has taken `out` */
+void served_withdraw(struct served_sessions *served);     /* routing_withdraw for each session, while the downstream leaves */
+void served_count_unsent(struct served_sessions *served); /* after the owner has taken `out` */
 void served_drop_long_requests(struct served_sessions *served);
 void served_end_sessions(struct served_sessions *served); /* except those that are aside */
 void served_fini(struct served_sessions *served);

@@ -1,8 +1,8 @@
 /* A write is **relayed** when its key has just moved: the old group forwards it to any node of the new group. The client's next read
  * may go to another node. So the replies wait until all reachable peers have the write. If one still lacks it after 30 s,
  * the stream fails, and the write is not acknowledged. */
-#ifndef ANNEAL_NET_GROUPS_RELAYED_WRITES_H
-#define ANNEAL_NET_GROUPS_RELAYED_WRITES_H
+#ifndef ANNEAL_NET_ROUTING_SERVING_RELAYED_WRITES_H
+#define ANNEAL_NET_ROUTING_SERVING_RELAYED_WRITES_H
 
 #include "net/routing/serving/downstream.h"
 

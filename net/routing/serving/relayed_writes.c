@@ -1,4 +1,4 @@
-#include "net/groups/relayed_writes.h"
+#include "net/routing/serving/relayed_writes.h"
 
 #include "gossip/services/written.h"
 #include "gossip/services/trips.h"

@@ -4,12 +4,13 @@
  *     peer --> owner --runners_pass--> queue --runners_run--> served sessions' `out` --runners_collect--> owner --> peer
  *
  * The owner of the downstreams (serving.h) is one thread at a time. */
-#ifndef ANNEAL_NET_GROUPS_RUNNERS_H
-#define ANNEAL_NET_GROUPS_RUNNERS_H
+#ifndef ANNEAL_NET_ROUTING_SERVING_RUNNERS_H
+#define ANNEAL_NET_ROUTING_SERVING_RUNNERS_H
 
 #include "net/routing/serving/served_sessions.h"
+#include "net/routing/serving/serving.h"
 
-struct runners *runners_new(struct host *host, const struct thread_port *threads, unsigned count);
+struct runners *runners_new(struct host *host, const struct serving_kind *kind, const struct thread_port *threads, unsigned count);
 void runners_free(struct runners *all);             /* when their threads have ended; ends all served sessions */
 bool runners_are_full(const struct runners *all);   /* too many requests wait. Any thread */
 void runners_wake(struct runners *all, unsigned i); /* any thread */

@@ -1,11 +1,10 @@
-#include "net/groups/runners.h"
+#include "net/routing/serving/runners.h"
 
 #include "core/locks.h"
 #include "core/sorted.h"
 #include "lattice/values/hash.h"
 #include "net/routing/serving/node_request.h"
-#include "net/groups/group.h"
-#include "net/groups/relayed_writes.h"
+#include "net/routing/serving/relayed_writes.h"
 
 #define QUEUED_BYTES_MAX (32U << 20)
 #define CHANGES_BYTES_MAX (1U << 20) /* beyond it, FLUSHED stands for them */
@@ -130,6 +129,7 @@ struct group_runner {
 
 struct runners {
     struct host *host;
+    const struct serving_kind *kind;
     unsigned count;
     _Atomic uint64_t bytes; /* the sum of `counted` */
     struct group_runner at[];
@@ -257,7 +257,7 @@ static void note_reply(struct served_sessions *base, const struct session *s, st
     ((struct group_runner *)base->runner)->served++;
     buf_put_bytes(&served->reads, buf_bytes(&s->routing->remote.reads));
     served->has_written |= outcome.len > 0;
-    if (outcome.len) relayed_writes_note(&served->relayed, s);
+    if (outcome.len && ((struct group_runner *)base->runner)->all->kind->spreads_relayed) relayed_writes_note(&served->relayed, s);
 }
 
 static void draw_seq(struct served_sessions *base) {
@@ -275,7 +275,7 @@ static void run_batches(struct runner *runner) {
 }
 
 static void count_served(struct group_runner *r) {
-    if (!r->has_served) atomic_fetch_add(&host_group(r->all->host)->serving_threads, 1);
+    if (!r->has_served && r->all->kind->count_thread) r->all->kind->count_thread(r->all->host);
     r->has_served = true;
     atomic_fetch_add(&r->all->host->router->commands_served, r->served);
     r->served = 0;
@@ -302,6 +302,7 @@ bool runners_run(struct runners *all, unsigned i) {
     r->due_us = node_runner_step(&r->node, node_now(all->host->node).mono_us);
     for (const struct fifo_link *link = r->node.served_list.first; link; link = link->behind) {
         struct group_served *served = link->item;
+        if (served->base.stage == DOWNSTREAM_LEAVING && !served_has_aside(&served->base, NULL)) served_withdraw(&served->base);
         served->has_ended = may_end(&served->base);
         if (served->has_ended) served_end_sessions(&served->base);
     }
@@ -369,9 +370,10 @@ int64_t runners_collect(struct runners *all, unsigned i, void (*send)(void *arg,
 
 /* ----------------------------------------------------------------- lifetime */
 
-struct runners *runners_new(struct host *host, const struct thread_port *threads, unsigned count) {
+struct runners *runners_new(struct host *host, const struct serving_kind *kind, const struct thread_port *threads, unsigned count) {
     struct runners *all = mem_zero(1, sizeof *all + count * sizeof *all->at);
     all->host = host;
+    all->kind = kind;
     all->count = count;
     for (struct group_runner *r = all->at; r < all->at + count; r++) {
         r->all = all;
