@@ -125,7 +125,10 @@ static bool needs_polling(const struct downstream *peer) {
     return (peer->wanted_events && peer->events.cursor.is_whole) || ((const struct served_node *)peer)->awaits.len;
 }
 
-static void count_thread(struct host *h) { atomic_fetch_add(&host_group(h)->serving_threads, 1); }
+static void count(struct host *h, uint64_t requests, bool is_new_thread) {
+    if (is_new_thread) atomic_fetch_add(&host_group(h)->serving_threads, 1);
+    atomic_fetch_add(&h->router->commands_served, requests);
+}
 
 struct serving *grouped_serving_new(struct host *host, struct waker waker, const struct thread_port *threads, unsigned thread_count) {
     static const struct serving_kind kind = {.port = STREAM_FORWARDED,
@@ -134,7 +137,7 @@ struct serving *grouped_serving_new(struct host *host, struct waker waker, const
                                              .serves = serves,
                                              .may_welcome = may_welcome,
                                              .spreads_relayed = true,
-                                             .count_thread = count_thread,
+                                             .count = count,
                                              .take_item = take_item,
                                              .follow_wants = follow_wants,
                                              .begin_step = begin_step,

@@ -129,6 +129,11 @@ static bool may_welcome(struct host *h, struct downstream *peer, int64_t now_us)
     return has_home;
 }
 
+static void count_served(struct host *h, uint64_t requests, bool is_new_thread) {
+    (void)is_new_thread;
+    atomic_fetch_add(&host_ordering(h)->commands_served, requests);
+}
+
 /* A grant leaves with the reply, so the client's next command finds it, and a pipeline is not interrupted by its own grants. */
 static void send_grants(struct host *h, struct downstream *peer) {
     struct ordering *o = host_ordering(h);
@@ -232,6 +237,7 @@ struct serving *ordering_start(struct host *h, struct waker waker, const struct 
                                              .idle_ms = 1000,
                                              .serves = serves,
                                              .may_welcome = may_welcome,
+                                             .count = count_served,
                                              .keeps_earlier_streams = true,
                                              .before_sending = send_grants};
     struct ordering *o = host_ordering(h);

@@ -29,6 +29,7 @@ bool ordering_has_yielded(const struct host *h);
     X(commands_forwarded, COUNTER, COUNT, "commands and transactions that this node has sent to the home of their keys")                   \
     X(forwarded_batches, COUNTER, COUNT, "round trips of those commands; a pipeline takes one")                                            \
     X(forwarded_time, COUNTER, MICROSECONDS, "total duration of those round trips, without the ones that block")                           \
+    X(commands_served, COUNTER, COUNT, "commands and transactions that other nodes have forwarded to this one as their home")              \
     X(commands_refused, COUNTER, COUNT, "ordered commands that got TRYAGAIN, since they had no home in time")                              \
     X(commands_unknown, COUNTER, COUNT, "ordered commands whose connection was closed, since their home failed before it answered")        \
     X(sequencer_changes, COUNTER, COUNT, "times that this node has followed a new sequencer, or has become it")                            \

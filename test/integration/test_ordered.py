@@ -216,13 +216,9 @@ def test_each_group_orders_its_keys():
 # -------------------------------------------------------------------------------------------------------------------------- delegation
 
 def served_by_sequencer(clients, work):
-    before = served(clients[0])
+    before = figure(clients[0], "commands_served")
     work()
-    return served(clients[0]) - before
-
-
-def served(client):
-    return next(value for name, value in client.info("everything").items() if name.endswith("commands_served"))
+    return figure(clients[0], "commands_served") - before
 
 
 def test_regions_that_contend_have_one_order(regions):

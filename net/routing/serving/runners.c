@@ -275,9 +275,8 @@ static void run_batches(struct runner *runner) {
 }
 
 static void count_served(struct group_runner *r) {
-    if (!r->has_served && r->all->kind->count_thread) r->all->kind->count_thread(r->all->host);
+    r->all->kind->count(r->all->host, r->served, !r->has_served);
     r->has_served = true;
-    atomic_fetch_add(&r->all->host->router->commands_served, r->served);
     r->served = 0;
 }
 

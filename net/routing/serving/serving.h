@@ -15,11 +15,11 @@ struct serving_kind {
     int64_t idle_ms;   /* between steps, at most */
     bool (*serves)(struct host *h, const struct downstream *peer); /* false: the downstream must leave */
     bool (*may_welcome)(struct host *h, struct downstream *peer, int64_t now_us);
+    void (*count)(struct host *h, uint64_t requests, bool is_new_thread);
 
     /* The fields below may be zero. Functions that return bool return true while the serving thread must poll. */
-    bool keeps_earlier_streams;           /* a node may have several downstreams */
-    bool spreads_relayed;                 /* see relayed_writes.h */
-    void (*count_thread)(struct host *h); /* a client thread has run its first request */
+    bool keeps_earlier_streams; /* a node may have several downstreams */
+    bool spreads_relayed;       /* see relayed_writes.h */
     void (*take_item)(struct host *h, struct downstream *peer, enum forwarding_item item, struct unpacker *u);
     void (*follow_wants)(struct host *h, const struct downstream *first);
     bool (*begin_step)(struct host *h, struct downstream *first, int64_t now_us); /* before the invalidations are taken */
