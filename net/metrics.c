@@ -36,6 +36,7 @@
 #include "net/groups/overview.h"
 #include "net/node/mesh.h"
 #include "net/options/options.h"
+#include "net/ordered/ordering.h"
 #include "net/node/dropped_data.h"
 #include "net/node/tier/tier.h"
 #include "net/decided/raft/voter_status.h"
@@ -214,6 +215,10 @@
     X(clock_offset_ms, GAUGE, MILLISECONDS, "by how much this node's clock is ahead of the cluster's time")  \
     X(removes_expired, GAUGE, YES, "whether expired keys are removed; if not, too few clocks are known, and they are only hidden")
 
+#define SEQUENCER(X) \
+    X(ordered_sequencer, TEXT, NONE, "the node id of the sequencer of this node's group, or none") \
+    X(ordered_via, TEXT, NONE, "the id of the member that forwards for this node, if this node does not reach the sequencer; else none")
+
 #define DECIDED_SWITCH(X) X(decided_enabled, GAUGE, YES, "whether there are decided keys or voters; without them, the other lines of this section are left out")
 
 #define DECIDED(X)                                                                                                       \
@@ -274,6 +279,7 @@ struct snapshot {
     TRAFFIC(METRIC_FIELD)
     CONNECTIONS(METRIC_FIELD)
     REPLICATION(METRIC_FIELD)
+    SEQUENCER(METRIC_FIELD)
     DECIDED_SWITCH(METRIC_FIELD)
     DECIDED(METRIC_FIELD)
     SSD_SWITCH(METRIC_FIELD)
@@ -288,6 +294,7 @@ struct snapshot {
     struct archive_status archive;
     struct gossip_stats gossip;
     struct import_status import;
+    struct ordering_status ordering;
     struct route_counts route;
     struct doctor_counts doctor;
     struct removal_stats removals;
@@ -576,6 +583,12 @@ static void take_leaves(struct host *h, struct snapshot *s) {
     s->served = served_counts(h);
 }
 
+static void take_ordered(struct host *h, struct snapshot *s) {
+    s->ordering = ordering_status(h);
+    set_text(s->ordered_sequencer, s->ordering.sequencer ? "%016llx" : "none", (unsigned long long)s->ordering.sequencer);
+    set_text(s->ordered_via, s->ordering.via ? "%016llx" : "none", (unsigned long long)s->ordering.via);
+}
+
 static void take_decided(struct host *h, struct snapshot *s) {
     const struct voter_status *raft_status = &s->raft_status;
     voter_status_read(host_consensus(h)->voter_table, &s->raft_status);
@@ -757,6 +770,10 @@ static void put_errors(const struct snapshot *s, struct buf *out) { each_error_c
 static const struct metric_table import_metrics = METRIC_TABLE("", IMPORT_METRICS(X));
 #undef X
 
+#define X(...) METRIC_ROW(struct ordering_status, __VA_ARGS__)
+static const struct metric_table ordering_metrics = METRIC_TABLE("ordered_", ORDERING_COUNTS(X));
+#undef X
+
 #define X(...) METRIC_ROW(struct route_counts, __VA_ARGS__)
 static const struct metric_table route_metrics = METRIC_TABLE("decided_", ROUTE_COUNTS(X));
 #undef X
@@ -799,6 +816,9 @@ static const struct section {
     {"Replication", take_replication, .sources = {{LOOKED_UP(REPLICATION)}, {COUNTED(import, import_metrics)}}, put_peers,
      "`peer0`, `peer1` ...: a line for each peer, with what `ANNEAL NODES` and `ANNEAL LAG` say of it. "
      "`region0`, `region1` ...: a line for [each other region](monitoring.md#other-regions)"},
+    {"Ordered", take_ordered, .sources = {
+        {LOOKED_UP(SEQUENCER), .is_there = is_member},
+        {COUNTED(ordering, ordering_metrics), .is_there = is_member}}},
     {"Decided", take_decided, .sources = {
         {LOOKED_UP(DECIDED_SWITCH)},
         {LOOKED_UP(DECIDED), .is_there = has_decided},

@@ -68,7 +68,7 @@ net/leaf/member: core net/groups/global_facts.h lattice/ gossip/ net/node/ net/u
 net/leaf/copies: core lattice/ gossip/ net/node/ net/users net/clients net/engine persist/rdb net/frontend/server net/routing net/leaf/wire net/options net/reply net/leaf/upstream.h net/leaf/order.h net/leaf/local_commands.h
 net/leaf: core net/dial net/peers net/frontend/tls lattice/ gossip/ net/node/ net/users net/clients net/engine persist/rdb net/frontend/server net/routing net/leaf/wire net/options net/reply net/leaf/copies
 
-net/tools/doctor: core lattice/ gossip/ net/clients net/engine net/routing net/decided/ net/options net/leaf/copies/copies.h net/leaf/order.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
+net/tools/doctor: core lattice/ gossip/ net/clients net/engine net/routing net/ordered/ordering.h net/decided/ net/options net/leaf/copies/copies.h net/leaf/order.h net/node/tier/tier.h persist/archive/archive.h persist/disk/keeper.h
 net/commands/admin: core net/leaf/ lattice/ gossip/ persist/ net/node/ net/users net/script net/clients net/engine net/routing net/groups net/ordered net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/tools/doctor/signs.h
 net/commands: net/engine
 net/groups/migration: core lattice/ gossip/ persist/ net/node/ net/clients net/engine net/commands/ net/frontend/server net/routing net/groups net/options
@@ -80,7 +80,7 @@ net/tools/import: core persist/rdb net/dial net/frontend/tls lattice/ persist/di
 net/tools/import/files: core lattice/ persist/disk persist/archive persist/rdb net/tools/import net/node net/engine net/commands/ net/options net/routing/destination.h net/routing/forwarding/route.h net/clients/host.h net/tools/doctor/health.h gossip/replication/file_loads.h
 net/tools/backup: core lattice/values persist/backup net/engine/renames.h net/routing/locating/slots.h net/tools/import net/reply
 net/tools/init: core net/users net/options
-net/frontend/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/groups net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/leaf/
+net/frontend/http: core lattice/ gossip/ persist/ net/node/ net/users net/clients net/engine net/frontend/server net/groups net/ordered/ordering.h net/decided/ net/metrics.h net/options net/tools/doctor/doctor.h net/tools/doctor/health.h net/tools/doctor/key_report.h net/leaf/
 net: core lattice/ gossip/ persist/ net/
 net/main: core lattice/ gossip/ persist/ net/
 net/package: net/options

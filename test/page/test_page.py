@@ -93,6 +93,7 @@ def test_names_versions_the_slow_log_and_the_lookup_of_a_key(name, window):
         assert "shop" in browser.text("header") and "version unknown" not in browser.text("#nodes")
         for node in clients[0].execute_command("ANNEAL", "NODES"):
             assert f"{node[1]} · {clients[0].info()['anneal_version']}" in browser.text("#nodes")
+        browser.until("return document.getElementById('sequencer').innerText.includes('the sequencer 127.0.0.1:')")
         agree(clients)
         look_up("exists on 2 of 2 nodes")
         clients[1].delete(key)

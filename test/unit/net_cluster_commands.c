@@ -95,7 +95,7 @@ static void members_are_described_and_forgotten(void **state) {
     pass_ms(3000);
     talk(&a, "ANNEAL NODES", text_of("[[node 0000000000000001 ...] [node 00000000000009af incarnation %016llx address q:1 region '' state up link up "
                                      "silent-ms :... clock-offset-ms :0 round-trip-us :... unacked :0 missing :0 memory ok options-differ '' format-level-highest :3 "
-                                     "version '' cluster-keys '']]",
+                                     "version '' cluster-keys '' sequencer no]]",
                                      (unsigned long long)gossip_self(q->node->gossip).incarnation));
     for (int shard = 0; shard < 16; shard++)
         talk(&a, text_of("ANNEAL DIGEST %d", shard), text_of("%016llx", (unsigned long long)gossip_digest(q->node->gossip, shard)));

@@ -183,13 +183,14 @@ static void anneal_nodes(struct call *call) {
     struct voter_status raft_status = {0};
     size_t count = node_list_members(call->node, &m);
     if (call->session) voter_status_read(host_consensus(call->session->host)->voter_table, &raft_status);
+    uint64_t sequencer = call->session ? ordering_status(call->session->host).sequencer : 0;
     resp_array(call->out, count);
     for (size_t i = 0; i < count; i++) {
         char id[20], incarnation[20];
         snprintf(id, sizeof id, "%016llx", (unsigned long long)m[i].id.node);
         snprintf(incarnation, sizeof incarnation, "%016llx", (unsigned long long)m[i].id.incarnation);
         const struct voter_status_line *voter = voter_status_find(&raft_status, m[i].id.node);
-        resp_map(call->out, raft_status.count ? 18 : 16);
+        resp_map(call->out, raft_status.count ? 19 : 17);
         resp_field_str(call->out, "node", id);
         resp_field_str(call->out, "incarnation", incarnation);
         resp_field_str(call->out, "address", m[i].address);
@@ -212,6 +213,8 @@ static void anneal_nodes(struct call *call) {
         if (raft_status.count) resp_field_integer(call->out, "voter-lag", voter ? (int64_t)voter->lag : 0);
         resp_field_str(call->out, "version", m[i].version);
         resp_field_str(call->out, "cluster-keys", m[i].keys.text);
+        bool is_running = m[i].status != MEMBER_LEFT && m[i].status != MEMBER_GONE;
+        resp_field_str(call->out, "sequencer", is_running && m[i].id.node == sequencer ? "yes" : "no");
     }
     mem_free(m);
 }

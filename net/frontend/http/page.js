@@ -163,6 +163,7 @@ function show_nodes() {
   $("here").style.flexGrow = Math.max(here.length, state.nodes.length / 4); // each side as wide as its nodes need
   $("away").style.flexGrow = Math.max(away.length, state.nodes.length / 4);
   put($("hearing"), hearing());
+  put($("sequencer"), state.byId.has(state.sequencer) && state.nodes.length > 1 ? `with the sequencer ${name_of(state.sequencer)}` : "");
   put_side($("here"), here);
   put_side($("away"), away);
   show_chosen();

@@ -15,6 +15,7 @@
 #include "net/leaf/member/roster.h"
 #include "net/clients/leaf_status.h"
 #include "net/options/options.h"
+#include "net/ordered/ordering.h"
 #include "net/node/tier/tier.h"
 #include "net/users/user.h"
 #include "net/decided/raft/voter_status.h"
@@ -87,6 +88,13 @@ static void put_members(struct host *h, struct buf *out) {
     }
     buf_put_byte(out, ']');
     mem_free(members);
+}
+
+static void put_sequencer(struct host *h, struct buf *out) {
+    uint64_t sequencer = ordering_status(h).sequencer;
+    if (!sequencer) return;
+    json_put_name("sequencer", out);
+    put_id(sequencer, out);
 }
 
 struct views {
@@ -453,6 +461,7 @@ void state_put(struct host *h, const struct user *user, struct buf *out) {
     put_number("missing_values", (int64_t)copy.values_left, out);
     put_regions(h->node->gossip, out);
     put_members(h, out);
+    put_sequencer(h, out);
     put_views(h->node->gossip, out);
     if (host_group(h)) put_groups(h, out);
     if (h->upstream) put_own_leaf(h, out);

@@ -8,10 +8,13 @@
 #include "core/text.h"
 #include "lattice/access/loans.h"
 #include "lattice/cache/key_facts.h"
+#include "net/decided/destination.h"
+#include "net/decided/raft/voter_status.h"
 #include "net/engine/command.h"
 #include "net/tools/doctor/key_report.h"
 #include "net/leaf/copies/copies.h"
 #include "net/options/options.h"
+#include "net/ordered/ordering.h"
 #include "net/routing/destination.h"
 
 struct lookup {
@@ -82,16 +85,44 @@ static void put_removal(struct lookup *l, const struct removed_key *last) {
     if (row->class & OF_DATABASE) buf_put_str(&l->why, ", if the key existed then");
 }
 
+/* The number of the option's rule for the key; 0: it has none. */
+static int64_t rule_number(const struct lookup *l, int option) {
+    struct matcher *rules = NULL;
+    int64_t number = matcher_number(config_matcher(l->host->config, option, &rules), l->key);
+    matcher_drop(rules);
+    return number;
+}
+
+static uint64_t raft_leader(const struct host *h) {
+    struct voter_status status;
+    voter_status_read(host_consensus(h)->voter_table, &status);
+    return status.leader;
+}
+
+/* The node that would run an ordered command of this node's clients on the key; 0: none is known. */
+static uint64_t home_of(const struct lookup *l) {
+    struct host *h = l->host;
+    if (l->is_decided) return raft_leader(h);
+    if (rule_number(l, OPTION_LOCAL_KEYS)) return gossip_self(h->node->gossip).node;
+    return ordering_home(h, databases_stored(&h->node->databases, l->database), l->key);
+}
+
+static void put_home(struct lookup *l) {
+    uint64_t home = home_of(l);
+    if (home)
+        buf_printf(&l->fields, " home=%016" PRIx64, home);
+    else
+        buf_put_str(&l->fields, " home=none");
+}
+
 static void put_rules(struct lookup *l) {
-    static const int options[] = {OPTION_FINAL_DELETES, OPTION_ASK_PEERS, OPTION_CACHE_KEYS};
+    static const int options[] = {OPTION_FINAL_DELETES, OPTION_ASK_PEERS, OPTION_CACHE_KEYS, OPTION_LOCAL_KEYS};
     struct config *config = l->host->config;
     buf_printf(&l->fields, " rules=%s", l->is_decided ? "decided" : "merged");
     for (size_t i = 0; i < sizeof options / sizeof *options; i++) {
-        struct matcher *rules = NULL;
-        int64_t number = matcher_number(config_matcher(config, options[i], &rules), l->key);
+        int64_t number = rule_number(l, options[i]);
         if (number) buf_printf(&l->fields, ",%s", option_table[options[i]].name);
         if (number > 0) buf_printf(&l->fields, ":%" PRId64, number);
-        matcher_drop(rules);
     }
     if (l->is_decided || !config_integer(config, OPTION_MAXMEMORY)) return;
     buf_put_byte(&l->fields, ',');
@@ -118,6 +149,7 @@ static struct key_answer describe(struct lookup *l, bool belongs) {
     }
     if (!f->where) buf_printf(&l->fields, " knows-since=%s", text_of_time(max_i64(a.deletes_ms, a.expiries_ms)).text);
     if (f->revoked_until_ms) buf_printf(&l->fields, " revoked-until=%s", text_of_time(f->revoked_until_ms).text);
+    if (belongs) put_home(l);
     if (belongs) put_rules(l);
     if (!belongs) buf_put_str(&l->fields, " belongs=elsewhere");
     return a;
