@@ -43,6 +43,7 @@ struct session {
     atomic_bool resp3; /* after HELLO 3; CLIENT LIST shows it */
     bool has_sync_tokens; /* it has come by rest-port */
     bool has_awaited; /* ANNEAL AWAIT */
+    bool has_ordered; /* another node has run an ordered command of this client */
     bool has_claimed_keys; /* its present command runs at a home that has only checked its declared keys (net/ordered) */
     bool closing; /* the connection closes once the replies are sent */
     /* Returns true when this client has had enough replies for one turn. NULL: there is no limit. */

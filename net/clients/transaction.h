@@ -54,6 +54,7 @@ struct transaction {
 };
 
 static inline bool transaction_is_open(const struct transaction *t) { return t && t->open; }
+static inline bool transaction_has_watches(const struct transaction *t) { return t && (t->watches || t->watches_elsewhere); }
 void transaction_open(struct session *s);
 /* Adds a command to the queue, and returns it. NULL: all that waits would take more memory than client-query-buffer-limit. */
 struct queued *transaction_add(struct session *s, const struct command *command, const struct bytes *argv, size_t argc);

@@ -7,6 +7,9 @@
  * store or return something wrong then. So it waits for evicted-writes-ms, and is refused after that. Strict are writes, all commands of transactions and scripts,
  * reads that combine keys, and reads between WATCH and EXEC.
  *
+ * The writes of an ordered command may come back to its client's node without their large values. So that client's reads wait as long as
+ * strict commands do.
+ *
  * A value on the SSD is waited for in the same way, and is never taken to be absent. Nor is any value on a node that evicts nothing, if it or a
  * member has an SSD and `noeviction`.
  *
@@ -61,13 +64,13 @@ static bool is_strict(const struct call *call, unsigned use_flags) {
     const struct transaction *t = call->session ? call->session->transaction : NULL;
     if (!room_evicts(call->node) && (call->node->tier || gossip_has_met_spiller(call->node->gossip))) return true;
     if (invalidating_reads_tags(call)) return true;
-    return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || (t && t->watches);
+    return call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT) || call->in_transaction || use_flags & USE_EXACT || transaction_has_watches(t);
 }
 
 /* Nothing is written because of what such a call sees. So it takes a value for absent that only a gone member has, and deletes no key. */
 static bool only_reads(const struct call *call) {
     const struct transaction *t = call->session ? call->session->transaction : NULL;
-    return call->in_transaction ? call->reads_only : call->command->flags & COMMAND_READ && !(t && t->watches);
+    return call->in_transaction ? call->reads_only : call->command->flags & COMMAND_READ && !transaction_has_watches(t);
 }
 
 static bool takes_for_absent(const struct call *call, uint32_t index, uint64_t hash) {
@@ -82,7 +85,7 @@ bool evicted_is_absent(const struct call *call, const struct place *place) {
 static int64_t patience_us(const struct call *call, bool strict) {
     if (!call->session) return 0;
     const struct host *h = call->session->host;
-    if (!strict) return patience_of_reads_us(h);
+    if (!strict && !call->session->has_ordered) return patience_of_reads_us(h);
     return call->node->tier ? patience_with_ssd_us(h) : patience_of_writes_us(h);
 }
 

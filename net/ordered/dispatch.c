@@ -49,7 +49,7 @@ static void add_transaction(struct ordered_keys *keys, const struct call *exec) 
         if (q->command->flags & COMMAND_SELECTS) call_is_database(exec, q->argv[1], &selected);
         keys->stays |= q->command->flags & COMMAND_SCRIPT; /* it could not begin anew at the sequencer */
     }
-    keys->stays |= t->watches || t->watches_elsewhere;
+    keys->stays |= transaction_has_watches(t);
 }
 
 static uint64_t script_of(const struct call *call) { return hash_content(call->argv[1], 1) | 1; }
@@ -64,7 +64,7 @@ static void collect_keys(const struct call *call, struct ordered_keys *keys) {
 static bool is_ordered(struct call *call) {
     const struct session *s = call->session;
     const struct transaction *t = s->transaction;
-    bool follows_watch = t && (t->watches || t->watches_elsewhere) && (call->command->watches || call_is_exec(call));
+    bool follows_watch = transaction_has_watches(t) && (call->command->watches || call_is_exec(call));
     if (s->background || (transaction_is_open(t) && !call_is_exec(call))) return false;
     return follows_watch ? t->watches_elsewhere || t->is_watched_at_home : call_is_ordered(call);
 }
@@ -274,18 +274,20 @@ static bool are_pinned(const struct call *command, void *recalling) {
     return are_here || now_us >= r->until_us;
 }
 
-/* The sequencer takes an undeclared key back before the script uses it. A delegate gives the script up, unless that has written. */
+/* A delegate gives the script up, and the sequencer takes the key back. A script that has written cannot begin anew, so it waits in place. */
 bool dispatch_uses_undeclared(const struct call *script, const struct call *command, bool has_written) {
     struct ordering *o = host_ordering(script->session->host);
     pthread_mutex_lock(&o->lock);
     delegations_note_undeclared(o, script_of(script));
     bool is_delegate = delegations_are_held(o);
     pthread_mutex_unlock(&o->lock);
-    if (is_delegate) return has_written || script->in_transaction;
+    bool must_go_on = has_written || script->in_transaction;
+    if (is_delegate) return must_go_on;
     struct ordered_keys keys = {0};
     add_keys(&keys, command);
     struct recalling r = {o, &keys, node_now(script->node).mono_us + RECALL_US + 3 * gossip_trip_us(ordering_gossip(o))};
-    if (!are_pinned(command, &r)) call_wait_in_place(command, are_pinned, &r);
+    bool are_here = are_pinned(command, &r);
+    if (!are_here && must_go_on) call_wait_in_place(command, are_pinned, &r);
     buf_fini(&keys.more);
-    return true;
+    return are_here || must_go_on;
 }

@@ -1,6 +1,7 @@
 /* Chooses the sequencer. Each member announces itself, and the best candidate asks all others before it serves (README.md). */
 #include "core/log.h"
 #include "core/minmax.h"
+#include "gossip/services/trips.h"
 #include "net/ordered/state.h"
 
 #define SLOW_BEAT_US 500000 /* between the announcements of other members, */
@@ -152,9 +153,13 @@ static void notice_stall(struct ordering *o, int64_t now_us) {
     if (leads(o)) begin_round(o, now_us);
 }
 
+/* A member that was loading a moment ago may have become a candidate at the same time, and no round waits for one that loads. */
 static bool may_lead(struct ordering *o, bool has_strangers, int64_t now_us) {
+    int64_t wait_us = 0;
     if (o->self.tier <= TIER_LOADING) o->loaded_us = now_us;
-    return o->self.tier > TIER_LOADING && (!has_strangers || now_us >= o->loaded_us + ORDERING_TIMEOUT_US);
+    for (size_t i = 0; i < o->peer_count; i++)
+        if (o->peers[i].said.tier <= TIER_LOADING) wait_us = 2 * BEAT_US + gossip_trip_us(ordering_gossip(o));
+    return o->self.tier > TIER_LOADING && now_us >= o->loaded_us + (has_strangers ? ORDERING_TIMEOUT_US : wait_us);
 }
 
 void election_step(struct ordering *o, bool has_strangers, int64_t now_us) {
@@ -215,7 +220,7 @@ static struct candidate take_candidate(struct unpacker *u, uint64_t node) {
 
 int64_t election_announce(struct ordering *o, int64_t now_us) {
     int64_t slow_us = min_i64(SLOW_BEAT_US + BEAT_US_A_PEER * (int64_t)o->peer_count, SLOW_BEAT_US_MAX);
-    bool is_watched = (leads(o) && o->peer_count) || delegations_are_held(o) || o->self.tier <= TIER_LOADING;
+    bool is_watched = (leads(o) && o->peer_count) || delegations_are_held(o) || !o->follows.node;
     o->self.interval_us = is_watched ? BEAT_US : slow_us;
     if (has_changed(&o->announced, &o->self) || now_us >= o->announced.stamp_us + o->announced.interval_us) {
         struct buf out = {0};

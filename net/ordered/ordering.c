@@ -57,6 +57,7 @@ static unsigned wants(const struct route_link *l, int64_t *event_classes) {
 }
 
 static void begin_batch(struct session *s) {
+    s->has_ordered = true;
     s->routing->home_us = node_now(s->host->node).mono_us;
     atomic_fetch_add(&host_ordering(s->host)->open_batches, 1);
 }

@@ -99,7 +99,7 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     if (is_unplaced(e) && (e->goes_to = fence_sends_script(&call))) return "The script goes to the group of its keys.";
     if (s->has_claimed_keys && !dry_run_is_declared(e->call, &call) && !routing_uses_undeclared(e->call, &call, e->holding.writes)) {
         e->goes_to = GROUP_OWN;
-        return "The script goes to the sequencer.";
+        return "The script begins anew.";
     }
     if (c->flags & COMMAND_EVERY_SHARD && stops_to_prefetch(e, &call)) return "The script begins anew.";
     e->held = holding_add(&e->holding, &call);

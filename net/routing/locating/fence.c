@@ -134,7 +134,7 @@ unsigned fence_sends_script(const struct call *command) {
 void fence_restart_script(struct call *call, unsigned group) {
     wait_restart(call->session, group == GROUP_OWN ? &MOVES : NULL);
     if (!host_slot_map(call->session->host))
-        fence_restart(call);
+        call_park(call, &RULE, call->mono_us + (host_rule(call->session->host) ? 0 : SOON_US)); /* else a key is being recalled */
     else if (group == GROUP_OWN)
         await_map(call, SOON_US);
     else
