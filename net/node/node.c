@@ -334,6 +334,7 @@ static struct node *make(const struct node_config *config) {
     room_init(&node->room);
     unconfirmed_init(node);
     node->room.loading = loading_new(node);
+    node->id = config->node_id;
     node->replicas = replicas_new();
     /* Fresh at every start: a dot that repeats would read as seen and removed. */
     struct replica_id self = {config->node_id, node->clock.entropy(node->clock.self)};

@@ -56,6 +56,7 @@ enum peer_distance { PEER_NONE, PEER_NEAR, PEER_FAR };
 struct node {
     struct clock_port clock;
     const char *cluster_name;
+    uint64_t id; /* for callbacks of gossip, which cannot call gossip_self */
     uint32_t large;
     struct hash_seed seed;
     struct replicas *replicas;

@@ -103,7 +103,7 @@ static uint64_t raft_leader(const struct host *h) {
 static uint64_t home_of(const struct lookup *l) {
     struct host *h = l->host;
     if (l->is_decided) return raft_leader(h);
-    if (rule_number(l, OPTION_LOCAL_KEYS)) return gossip_self(h->node->gossip).node;
+    if (rule_number(l, OPTION_LOCAL_KEYS)) return h->node->id;
     return ordering_home(h, databases_stored(&h->node->databases, l->database), l->key);
 }
 
