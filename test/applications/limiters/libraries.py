@@ -1,25 +1,24 @@
 """The rate limiters. Their claims and rules are read from the manual, so the manual is what is tested."""
 import dataclasses
 import pathlib
+import re
 
-import pages
 from pages import ROOT
 
 PAGE, CALLERS = ROOT / "net/docs/rate-limits.md", pathlib.Path(__file__).resolve().parent / "callers"
-SECTIONS = pages.libraries(PAGE)
+ROWS = {title: cells for title, *cells in re.findall(r"(?m)^\| (.+) \| `(.+?)`.* \| (.+) \| (.+) \|$", PAGE.read_text())}
 INTERPRETERS = {".js": ["node"], ".py": ["/usr/bin/python3", "-B"], ".rb": ["ruby"], ".php": ["php", "-ddisplay_errors=stderr"]}
 
 
 @dataclasses.dataclass
 class Limiter:
     name: str
-    title: str  # of its section
+    title: str  # of its row
     program: str
 
     def __post_init__(self):
-        section = SECTIONS[self.title]
-        self.holds, self.prefix = {"yes": True, "**no**": False}[section.item("Holds")], section.code("Prefix")[0]
-        self.is_atomic = {"exact": True, "races": False}[section.item("Decided")]
+        self.prefix, exact, holds = ROWS[self.title]
+        self.holds, self.is_atomic = {"yes": True, "**no**": False}[holds], {"yes": True, "if decided": True, "no": False}[exact]
         program = CALLERS / self.program
         self.command = [*INTERPRETERS[program.suffix], program, self.name]
 
@@ -37,4 +36,4 @@ LIMITERS = [
     Limiter("symfony_bucket", "Symfony 5.4, fixed window or token bucket", "symfony.php"),
     Limiter("gcra", "redis-gcra 0.3", "node.js"),
 ]
-assert set(SECTIONS) == {limiter.title for limiter in LIMITERS}, f"a limiter of {PAGE.name} has no caller"
+assert set(ROWS) == {limiter.title for limiter in LIMITERS}, f"a limiter of {PAGE.name} has no caller"
