@@ -23,13 +23,15 @@
 #include "sim/judges/run.h"
 #include "sim/judges/stopping.h"
 #include "sim/leaves/leaves.h"
+#include "sim/ordered/episodes.h"
 
 /* A seed may take SEED_SECONDS of processor time and SEED_MB of memory, and as much again for every SEED_OPS commands. */
 #define SEED_SECONDS 240
 #define SEED_MB 1000
 #define SEED_OPS 2000
 #define MEMORY_CHECK_US 10000
-#define GROUPS_EVERY 20 /* seeds, one is run a second time with groups, one with groups and SSDs, one with pages, and two with leaves */
+/* Of so many seeds, one is run a second time with groups, one with groups and SSDs, one with pages, two with leaves, and two with ordered commands. */
+#define GROUPS_EVERY 20
 #define SSD_BYTES 200000
 
 struct total {
@@ -40,6 +42,7 @@ struct total {
     struct group_counts groups;
     struct far_counts far;
     struct edge_counts edge;
+    struct episode_counts episodes;
     struct shard_facts facts;
     struct shard_paths paths;
     struct gossip_stats gossip;
@@ -283,7 +286,20 @@ static bool run_with_leaves(const struct command_line *line, uint64_t seed, stru
     return !result.has_failed;
 }
 
+static bool run_with_ordering(const struct command_line *line, uint64_t seed, struct total *total) {
+    struct swarm swarm;
+    begin_run(line, seed, &swarm);
+    limit_run(line, swarm.ops);
+    struct episodes_result result = episodes_run(seed, &swarm, line->verbose, line->watch);
+    print_tally();
+    total->failed += result.has_failed;
+    total->trace ^= result.trace;
+    add_all(&total->episodes, &result.counts, sizeof result.counts);
+    return !result.has_failed;
+}
+
 static bool run_one(const struct command_line *line, uint64_t seed, struct total *total) {
+    if (line->given.ordered > 0) return run_with_ordering(line, seed, total);
     if (line->given.load > 0) return run_with_pages(line, seed, total);
     if (line->given.leaf_nodes > 0) return run_with_leaves(line, seed, total);
     return line->given.groups > 0 ? run_with_groups(line, seed, total) : run_without_groups(line, seed, total);
@@ -294,7 +310,12 @@ static bool give_second_run(uint64_t seed, struct swarm *given) {
     static const int64_t loads[] = {50, 200, 50, 120, 65};
     bool has_ssds = seed % GROUPS_EVERY == GROUPS_EVERY / 2;
     if (given->groups != SWARM_UNSET || given->nodes != SWARM_UNSET || given->load != SWARM_UNSET) return false;
-    if (given->leaf_nodes != SWARM_UNSET) return false;
+    if (given->leaf_nodes != SWARM_UNSET || given->ordered != SWARM_UNSET) return false;
+    if (seed % (GROUPS_EVERY / 2) == 7) {
+        swarm_unset(given); /* the judges of ordered commands expect no other faults than their own */
+        given->ordered = 1;
+        return true;
+    }
     if (seed % (GROUPS_EVERY / 2) == 3) {
         given->leaf_nodes = 2 + (int64_t)(seed % 3);
         return true;
@@ -333,8 +354,15 @@ static void print_leaves(const struct total *t) {
 #undef X
 }
 
+static void print_episodes(const struct total *t) {
+#define X(name, help) print_taken(t->episodes.name, help);
+    EPISODE_COUNTS(X)
+#undef X
+}
+
 static void print_total(const struct total *t) {
     print_leaves(t);
+    print_episodes(t);
 #define X(name, help) print_taken(t->counts.name, help);
     RUN_COUNTS(X)
 #undef X
@@ -424,7 +452,8 @@ int main(int argc, char **argv) {
         if (line.progress) fputc('.', stderr);
         if (!right && line.stop) break;
     }
-    if (line.given.leaf_nodes > 0) print_leaves(&total);
+    if (line.given.ordered > 0) print_episodes(&total);
+    else if (line.given.leaf_nodes > 0) print_leaves(&total);
     else if (line.given.load <= 0) print_total(&total);
     print_summary(&total, (double)(clock() - start) / CLOCKS_PER_SEC);
     return total.failed != 0;

@@ -95,7 +95,8 @@ sim/maelstrom: core lattice/ gossip/ persist/ net/ sim/devices sim/connection
 sim/groups: core lattice/ gossip/ persist/archive persist/backup persist/disk net/ sim/connection sim/world sim/judges
 sim/far: core lattice/ gossip/ net/ sim/connection sim/world
 sim/leaves: core lattice/ gossip/ net/ sim/devices sim/connection sim/world sim/judges sim/groups
-sim: core sim/world sim/judges sim/groups sim/far sim/leaves
+sim/ordered: core gossip/ net/ sim/connection sim/world sim/judges sim/groups
+sim: core sim/world sim/judges sim/groups sim/far sim/leaves sim/ordered
 END
 }
 

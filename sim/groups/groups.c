@@ -17,8 +17,8 @@ void trial_fail(struct trial *t, const char *format, ...) {
     va_list arguments;
     if (t->has_failed) return;
     t->has_failed = true;
-    printf("seed %llu: with %s, at %lld us, ", (unsigned long long)t->seed, t->swarm->leaf_nodes ? "leaves" : "groups",
-           (long long)trial_now(t));
+    const char *kind = t->swarm->ordered ? "ordered commands" : t->swarm->leaf_nodes ? "leaves" : "groups";
+    printf("seed %llu: with %s, at %lld us, ", (unsigned long long)t->seed, kind, (long long)trial_now(t));
     va_start(arguments, format);
     vprintf(format, arguments);
     va_end(arguments);

@@ -11,6 +11,7 @@
 #include "net/groups/serving.h"
 #include "net/groups/migration/migrator.h"
 #include "net/options/options.h"
+#include "net/ordered/ordering.h"
 #include "sim/connection/padding.h"
 #include "sim/groups/trial.h"
 #include "net/groups/group.h"
@@ -21,7 +22,17 @@
 #define WORDS_MAX 40U
 #define RUNNERS 3U
 
-enum part { PART_CLIENTS, PART_MIGRATOR, PART_SERVING, PART_COMMON, PART_RULE_CHANGE, PART_RUNNERS, PART_VOTING = PART_RUNNERS + RUNNERS };
+/* The first RUNNERS runners serve other groups, and the next ones run ordered commands. */
+enum part {
+    PART_CLIENTS,
+    PART_MIGRATOR,
+    PART_SERVING,
+    PART_COMMON,
+    PART_RULE_CHANGE,
+    PART_ORDERING,
+    PART_RUNNERS,
+    PART_VOTING = PART_RUNNERS + 2 * RUNNERS
+};
 _Static_assert(PART_VOTING + (int)VOTING_PARTS <= TRIAL_CLIENTS_PART, "each thread is a part");
 
 void words_put(struct connection *c, const char *words) { words_put_padded(c, words, 0); }
@@ -78,6 +89,14 @@ static void configure_voter_only(struct trial *t, uint32_t index) {
     if (is_voter(t, index)) configure(s, "voter only\n");
 }
 
+static void configure_regions(struct trial *t, uint32_t index) {
+    char text[48];
+    snprintf(text, sizeof text, "region r%u\n", swarm_region(t->swarm, index));
+    configure(&t->servers[index], text);
+    snprintf(text, sizeof text, "sequencer-region r%d\n", (int)t->swarm->sequencer_region - 1);
+    if (t->swarm->sequencer_region) configure(&t->servers[index], text);
+}
+
 static void open_voter(struct trial *t, uint32_t index) {
     struct server *s = &t->servers[index];
     struct buf error = {0};
@@ -91,6 +110,14 @@ static void open_voter(struct trial *t, uint32_t index) {
     if (!s->voting) trial_fail(t, "n%u cannot vote: %.*s", index, (int)error.len, (char *)error.data);
     for (unsigned part = 0; s->voting && part < VOTING_PARTS; part++) waker_ring(&config.wakers[part]);
     buf_fini(&error);
+}
+
+static void start_ordering(struct server *s, const struct waker *wakers) {
+    struct thread_port ports[RUNNERS];
+    for (unsigned i = 0; i < RUNNERS; i++)
+        ports[i] = (struct thread_port){.wake = wakers->ring, .arg = wakers[PART_RUNNERS + RUNNERS + i].arg};
+    s->ordered_serving = ordering_start(&s->host, wakers[PART_ORDERING], ports, RUNNERS);
+    waker_ring(&wakers[PART_ORDERING]);
 }
 
 static void open_server(struct trial *t, uint32_t index) {
@@ -108,6 +135,7 @@ static void open_server(struct trial *t, uint32_t index) {
     if (t->swarm->users) configure(s, "acl-replicate yes\n");
     if (t->swarm->voters) configure_voters(t, index);
     if (t->swarm->voter_only) configure_voter_only(t, index);
+    if (t->swarm->ordered && t->swarm->regions) configure_regions(t, index);
     host_init(&s->host, world_node(t->world, index), s->config, &(struct host_ports){.wake = wakers->ring, .arg = wakers->arg});
     atomic_store(&s->host.loading, true);
     atomic_store(&s->host.joining, true);
@@ -120,6 +148,7 @@ static void open_server(struct trial *t, uint32_t index) {
         for (unsigned i = 0; i < RUNNERS; i++) ports[i] = (struct thread_port){.wake = wakers->ring, .arg = wakers[PART_RUNNERS + i].arg};
         s->serving = grouped_serving_new(&s->host, wakers[PART_SERVING], ports, RUNNERS);
     }
+    if (t->swarm->ordered) start_ordering(s, wakers);
     rule_file_read(&s->host);
     rule_participant_wake_by(host_consensus(&s->host)->rule_participant, wakers[PART_RULE_CHANGE]);
     if (s->migrator) waker_ring(&wakers[PART_MIGRATOR]);
@@ -164,6 +193,7 @@ void server_lost(struct trial *t, uint32_t index, bool has_died) {
         buf_fini(&s->pushed);
         if (s->voting) voting_close(s->voting);
         if (s->serving) grouped_serving_free(&s->host, s->serving);
+        if (s->ordered_serving) ordering_end(&s->host);
         if (s->migrator) migrator_free(s->migrator);
         worker_fini(&s->worker);
         host_fini(&s->host);
@@ -360,10 +390,11 @@ static int64_t step_voting(struct trial *t, uint32_t index, unsigned part) {
 
 /* Other threads run between a runner's commands and its replies. */
 static int64_t step_runner(struct server *s, unsigned i) {
+    struct serving *serving = i < RUNNERS ? s->serving : s->ordered_serving;
     if (s->replying >> i & 1) {
-        serving_reply(s->serving, i);
+        serving_reply(serving, i % RUNNERS);
         node_flush(s->host.node);
-    } else if (!serving_run(s->serving, i)) {
+    } else if (!serving_run(serving, i % RUNNERS)) {
         return INT64_MAX;
     }
     s->replying ^= 1U << i;
@@ -377,6 +408,7 @@ int64_t server_step(void *trial, uint32_t index, unsigned part) {
     if (part == TRIAL_CLIENTS_PART) return t->clients.step(t->clients.arg, index);
     if (part == PART_MIGRATOR) return move(t, index);
     if (part == PART_RULE_CHANGE) return rule_participant_step(host_consensus(&t->servers[index].host)->rule_participant);
+    if (part == PART_ORDERING) return ordering_step(&t->servers[index].host);
     if (part >= PART_VOTING) return step_voting(t, index, part);
     if (part >= PART_RUNNERS) return step_runner(&t->servers[index], part - PART_RUNNERS);
     return part == PART_SERVING ? serving_step(t->servers[index].serving)

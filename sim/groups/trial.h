@@ -1,4 +1,4 @@
-/* The state of a run with groups. Only the files of this folder and of sim/leaves, and tests in test/unit, include this header.
+/* The state of a run with groups. Only the files of this folder, sim/leaves and sim/ordered, and tests in test/unit, include this header.
  *
  *   servers.c    runs the shipped threads of a node
  *   families.c   the commands of clients, and what their replies may be
@@ -86,7 +86,7 @@ struct server {
     struct host host;
     struct worker worker;
     struct migrator *migrator;
-    struct serving *serving;
+    struct serving *serving, *ordered_serving;
     unsigned replying; /* a bit for each runner that has yet to send its replies */
     struct visit_of_client visits[SERVING];
     struct connection own; /* of the operator, and of the last checks */

@@ -107,12 +107,19 @@ static bool goes_on_with(struct search *s, struct point p, unsigned number) {
     return (op->outcome == OUTCOME_DONE ? result == op->result : next.state != p.state) && is_new(s, next) && goes_on(s, next);
 }
 
+static bool goes_on_with_merge(struct search *s, struct point p, unsigned number) {
+    const struct operation *op = &s->history->ops[number];
+    struct point next = {p.taken | bit(number), op->value};
+    return op->replaces_up_to && p.state <= op->replaces_up_to && next.state != p.state && is_new(s, next) && goes_on(s, next);
+}
+
 static bool goes_on_with_any(struct search *s, struct point p, uint64_t bits) {
     for (unsigned i = 0; i < s->history->count; i++) {
         const struct operation *op = &s->history->ops[i];
         if (!(bits & ~p.taken & bit(i)) || op->after & s->done & ~p.taken) continue;
         if (may_be_there(s, p.state, op) && goes_on_with(s, p, i)) return true;
         if (may_be_gone(s, p.state, op) && goes_on_with(s, (struct point){p.taken, 0}, i)) return true;
+        if (goes_on_with_merge(s, p, i)) return true;
     }
     return false;
 }

@@ -33,7 +33,9 @@ struct operation {
     enum effect effect;
     uint64_t value, expected;
     int64_t life_us; /* of the value that it writes, which must be its own number from 1 on; 0: it does not expire */
-    uint64_t after;  /* bits: operations that come before it, if they are done */
+    /* Without a reply, its write may also merge late: whatever its condition, it replaces a state up to this one. 0: it does not. */
+    uint64_t replaces_up_to;
+    uint64_t after; /* bits: operations that come before it, if they are done */
     enum outcome outcome;
     uint64_t result;
     int64_t begin_us, end_us;

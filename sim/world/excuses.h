@@ -59,7 +59,9 @@
     X(GROUP_REFUSAL)                                                                                                                       \
     X(GROUP_REFUSED_WROTE)                                                                                                                 \
     X(GROUP_SYNCED_BEFORE_CRASH)                                                                                                           \
-    X(GROUP_STAYS_FROZEN)
+    X(GROUP_STAYS_FROZEN)                                                                                                                  \
+    X(ORDERED_UNDONE)                                                                                                                      \
+    X(ORDERED_PARTITION)
 
 #define X(name) EXCUSE_##name,
 enum excuse { EXCUSE_NONE, EXCUSES(X) EXCUSE_COUNT };

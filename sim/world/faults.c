@@ -30,6 +30,13 @@ void world_isolate(struct world *w, uint32_t index) {
     cut_sides(w, side, false);
 }
 
+void world_cut(struct world *w, uint32_t from, uint32_t to, bool breaks) {
+    struct sim_node *n = &w->nodes[from];
+    w->cut[from][to] = true;
+    for (int link = 0; breaks && n->node && link < 2 * GOSSIP_LINKS; link++)
+        if (n->links[link].target == (int)to) link_disconnect(n, link);
+}
+
 static void change_partition(struct world *w) {
     static const char *const names[] = {"heals", "is cut in two", "is cut one way", "is cut but for a bridge", "is cut here and there"};
     uint64_t *const counts[] = {NULL, &w->stats.cuts, &w->stats.cuts_one_way, &w->stats.cuts_bridged, &w->stats.cuts_uneven};
@@ -69,6 +76,8 @@ static void stop(struct world *w) {
     w->stats.stops++;
     if (w->verbose) printf("%10lld n%u stands still until %lld\n", (long long)w->now_us, n->index, (long long)n->stopped_until_us);
 }
+
+void world_freeze(struct world *w, uint32_t index, int64_t for_us) { w->nodes[index].stopped_until_us = w->now_us + for_us; }
 
 static void slow(struct world *w) {
     struct sim_node *n = any_node(w);

@@ -3,7 +3,7 @@
 #include "sim/world/swarm.h"
 
 void swarm_print_features(const struct swarm *s) {
-    bool plain = !s->groups, leaves = s->leaf_nodes, moves = s->groups > 1 && !s->measures && !leaves;
+    bool plain = !s->groups, leaves = s->leaf_nodes, moves = s->groups > 1 && !s->measures && !leaves && !s->ordered;
     bool evicts = s->rooms && s->nodes > (plain ? s->larges : s->groups);
     const struct {
         const char *name;
@@ -18,12 +18,13 @@ void swarm_print_features(const struct swarm *s) {
         {"groups", s->groups > 1},
         {"groups-of-256-shards", s->groups > 1 && s->shards == 256},
         {"leaves", leaves},
+        {"ordered", s->ordered},
         {"voters", s->voters},
         {"regions", s->regions > 1 && s->nodes > 1},
         {"slow-links", s->link_kbit && s->nodes > 1},
         {"users", (plain || moves || leaves) && s->users},
         {"tags", plain ? s->tags : moves || leaves},
-        {"revocations", !plain || s->revokes},
+        {"revocations", plain ? s->revokes : !s->ordered},
         {"expiry-apps", (plain || moves) && s->apps},
         {"transactions", !plain || s->transactions || s->voters || s->apps},
         {"jobs", (plain || moves) && s->jobs},
@@ -31,7 +32,7 @@ void swarm_print_features(const struct swarm *s) {
         {"pubsub", (plain || moves || leaves) && s->posts},
         {"tracking", (plain || moves || leaves) && s->caches},
         {"flushall", plain ? s->flushes : moves || leaves},
-        {"crashes", s->crashes || s->crashes_all || s->ooms || s->blackouts},
+        {"crashes", s->crashes || s->crashes_all || s->ooms || s->blackouts || s->ordered},
         {"lost-disks", s->disks_lost},
         {"wrong-clocks", s->skew_ms || s->drift},
     };

@@ -727,11 +727,44 @@ static void pick_leaves(uint64_t seed, const struct swarm *given, struct swarm *
     out->pads = out->regions ? out->leaf_pads : 0;
 }
 
+/* The judges of ordered commands cause the faults themselves, and know how long a takeover may take with the server's settings. */
+static void pick_ordered(uint64_t seed, const struct swarm *given, struct swarm *s) {
+    struct rng rng;
+    rng_seed(&rng, seed ^ 0x04de4ed);
+    *s = (struct swarm){.ops = 1000, .log_bytes = 1 << 22, .piece_bytes = 4 << 20, .rewrite_bytes = 1 << 26, .heartbeat_ms = 1000,
+                        .gone_ms = 86400000, .batch_us = 2000, .pad_bytes = 4200, .link_queue_ms = 500};
+    s->groups = given->groups > 0 ? given->groups : 1 + rng_percent(&rng, 20);
+    s->nodes = s->groups > 1 ? 2 * s->groups + upto(&rng, 3) : 2 + upto(&rng, rng_percent(&rng, 60) ? 2 : 5);
+    s->regions = rng_percent(&rng, 75) ? 2 + upto(&rng, 1) : 0;
+    s->far_us = 2000 + upto(&rng, 73000);
+    s->latency_us = 100 + upto(&rng, rng_percent(&rng, 30) ? 10000 : 1000);
+    s->wake_us = any_size(&rng, 11);
+    s->reorders = maybe(&rng, 30, 30);
+    s->duplicates = maybe(&rng, 20, 10);
+    s->shards = INT64_C(1) << upto(&rng, 4);
+    s->writers = rng_percent(&rng, 70);
+    s->disks = rng_percent(&rng, 40);
+    s->sync = upto(&rng, 2);
+    s->power = upto(&rng, 100);
+    s->pause_us = 40000 + upto(&rng, 120000);
+    s->sequencer_region = maybe(&rng, 25, 3);
+    s->pads = maybe(&rng, 30, 80);
+    s->link_kbit = s->pads ? 2000 + upto(&rng, 8000) : 0;
+    take_given(given, s);
+    if (s->regions < 2) s->link_kbit = 0;
+    if (s->nodes > ORDERED_NODES_MAX) s->nodes = ORDERED_NODES_MAX;
+    if (s->groups < 1 || s->groups > s->nodes) s->groups = 1;
+    if (s->sequencer_region > s->regions) s->sequencer_region = 0;
+    s->ungrouped = s->groups == 1;
+    s->ooms = s->blackouts = s->leaf_nodes = s->load = 0;
+}
+
 void swarm_pick(uint64_t seed, const struct swarm *given, struct swarm *out) {
-    if (given->load > 0) pick_load(seed, given, out);
+    if (given->ordered > 0) pick_ordered(seed, given, out);
+    else if (given->load > 0) pick_load(seed, given, out);
     else if (given->leaf_nodes > 0) pick_leaves(seed, given, out);
     else pick_members(seed, given, out);
-    if (!out->leaf_nodes) out->ungrouped = 0;
+    if (!out->leaf_nodes && !out->ordered) out->ungrouped = 0;
 }
 
 bool swarm_only_saves(const struct swarm *s, uint32_t index) { return s->saves && swarm_group(s, index) % s->saves == 0; }

@@ -15,6 +15,7 @@
 #define WORLD_NODES_MAX 200
 #define WORLD_GROUPS_MAX 20
 #define WORLD_REGIONS_MAX 10
+#define ORDERED_NODES_MAX 30 /* in runs with --ordered, whose sets of nodes are words */
 #define SWARM_UNSET (-1)
 
 /* name, least, most, help */
@@ -174,6 +175,9 @@
     X(leaf_room, 0, 1 << 30, "maxmemory of every second leaf; 0: that of the others")                                               \
     X(leaf_pads, 0, 100, "with leaves, percent of the keys whose values have pad_bytes more")                                       \
     X(leaf_waits, 0, 1, "1: members have leaf-missing-writes-ms 0, so leaves wait until writes are lost")                           \
+    X(ordered, 0, 1, "1: nodes order commands; such a run has its own clients, faults and judges")                                  \
+    X(ordered_fault, 0, 9, "1 none, 2 stop, 3 rolling restart, 4 crash, 5 freeze, 6 link, 7 partition, 8 migration, 9 idle; 0: any") \
+    X(sequencer_region, 0, WORLD_REGIONS_MAX, "with --ordered, sequencer-region: 1 is the first region; 0: the option is not set")  \
     X(measures, 0, 1, "1: a run with groups, leaves or --load has the server's settings and only the given faults, and prints figures")
 
 struct swarm {

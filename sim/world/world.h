@@ -120,7 +120,7 @@ struct world_ports {
     bool (*may_lose)(void *arg, uint32_t node);
     void *arg;
 };
-#define WORLD_PARTS 13
+#define WORLD_PARTS 17
 
 /* Runs a process that is no member, such as a leaf, between the events of the world. It must not move, and must outlive the last world_run. */
 struct world_timer {
@@ -173,6 +173,9 @@ void world_ambush(struct world *w, int64_t after_us);
 void world_mend(struct world *w);
 /* Cuts a node off from all others, until world_heal. */
 void world_isolate(struct world *w, uint32_t index);
+/* Loses the frames from one node to another, until world_mend. With `breaks`, the sender's connections to that node break. */
+void world_cut(struct world *w, uint32_t from, uint32_t to, bool breaks);
+void world_freeze(struct world *w, uint32_t index, int64_t for_us);
 /* Ends all faults: links work, nodes that are down start, clocks are right. */
 void world_heal(struct world *w);
 void world_end_slow_slices(struct world *w);

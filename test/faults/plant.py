@@ -69,7 +69,7 @@ def changed(sources, changes):
 def check(faults, sources):
     errors = ["%s is listed twice" % name for name, count in collections.Counter(f.name for f in faults).items() if count > 1]
     for fault in faults:
-        if fault.test not in ("simulator", "simulated groups", "simulated SSDs", "simulated leaves", "simulated races", "kept seeds") and "test/unit/%s.c" % fault.test not in sources:
+        if fault.test not in ("simulator", "simulated groups", "simulated SSDs", "simulated leaves", "simulated races", "simulated ordering", "kept seeds") and "test/unit/%s.c" % fault.test not in sources:
             errors.append("%s: there is no test %r" % (fault.name, fault.test))
         errors += ["%s: %s" % (fault.name, error) for error in changed(sources, fault.changes)[1]]
         if not fault.changes:

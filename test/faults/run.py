@@ -38,6 +38,8 @@ def commands(test, program, seeds):
         return [[program, "--groups", "3", "--seeds", str(seeds), "--ops", "1000", "--stop"]]
     if test == "simulated leaves":
         return [[program, "--leaf_nodes", "3", "--seeds", str(seeds), "--ops", "500", "--stop"]]
+    if test == "simulated ordering":
+        return [[program, "--ordered", "1", "--seeds", str(seeds), "--stop"]]
     if test == "simulated races":
         races = [program, "--apps", "90", "--races", "100", "--groups", "0", "--seeds", str(seeds), "--stop"]
         only_cuts = "--nodes 3 --cuts 200 --disks 0 --stores 0 --rooms 0 --caps 0 --crashes 0 --latency_us 3000 --pause_us 5000"
