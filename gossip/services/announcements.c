@@ -26,11 +26,11 @@ void gossip_announce(struct gossip *g, enum announcement_topic topic, struct byt
 }
 
 /* Each node gets announcements through only one gossip instance, so they stay in order. */
-static void send_to_members(struct gossip *g, struct wire_writer *w) {
+static void send_to_members(struct gossip *g, enum announcement_topic topic, struct wire_writer *w) {
     struct member *to[MEMBERS_MAX];
     uint32_t count = 0;
     for (uint32_t i = 0; i < g->member_count; i++)
-        if (!g->services->streams.bridge.mesh || bridge_serves(g->members[i])) to[count++] = g->members[i];
+        if (!g->services->streams.bridge.mesh || topic == TOPIC_SEQUENCER || bridge_serves(g->members[i])) to[count++] = g->members[i];
     transfer_send_some(g, to, count, w);
 }
 
@@ -50,7 +50,7 @@ static void send_topic(struct gossip *g, enum announcement_topic topic) {
         wire_u64(&w, topic);
         wire_u64(&w, ++all->announcements_sent);
         wire_bytes(&w, buf_bytes(&announcement));
-        send_to_members(g, &w);
+        send_to_members(g, topic, &w);
     }
     if (announcement.len && !all->bridge.mesh) tell(&all->announcement_users[topic], all->own_node, buf_bytes(&announcement));
     buf_fini(&announcement);

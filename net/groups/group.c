@@ -1,5 +1,7 @@
 #include "net/groups/group.h"
 
+#include "net/routing/forwarding/route.h"
+
 void grouped_ring(struct group_state *g, const struct waker *which) {
     pthread_mutex_lock(&g->lock);
     waker_ring(which);
@@ -16,6 +18,16 @@ void grouped_stop(struct group_state *g) {
     atomic_store(&g->stops, true);
     grouped_ring(g, &g->migrator);
     grouped_ring(g, &g->serving);
+}
+
+bool grouped_close_routes(struct group_state *g) {
+    bool are_closed = true;
+    atomic_store(&g->closes_routes, true);
+    for (unsigned group = GROUP_FIRST_OTHER; group < GROUP_NUMBERS; group++) {
+        struct route *route = atomic_load(&g->routes[group]);
+        if (route && !route_close(route, false)) are_closed = false;
+    }
+    return are_closed;
 }
 
 bool grouped_serves(struct group_state *g) {

@@ -31,6 +31,7 @@ struct group_state {
     pthread_mutex_t lock;                        /* guards route creation, `map` and the wakers */
     struct map map;
     struct waker migrator, serving;
+    atomic_bool closes_routes;
     atomic_bool stops; /* the node stops serving other nodes and taking part in migrations */
 #define X(name, ...) _Atomic uint64_t name;
     GROUPED_COUNTERS(X)
@@ -42,6 +43,8 @@ static inline struct global_state *host_global_state(const struct host *h) { ret
 void grouped_ring(struct group_state *g, const struct waker *which); /* &g->migrator or &g->serving */
 void grouped_wake_by(struct group_state *g, struct waker *which, struct waker waker);
 void grouped_stop(struct group_state *g);
+/* Forwards nothing more, and takes back the requests that have not run: a pop must not outlive its client. Call it until it returns true. */
+bool grouped_close_routes(struct group_state *g);
 bool grouped_serves(struct group_state *g);
 
 bool grouped_learn_map(struct group_state *g, const struct map *map);             /* true if g->map changed */

@@ -62,6 +62,9 @@ void slots_threads_hand_over(struct app *a) {
     grouped_stop(host_group(&a->host));
     do gossip_for(a, LOOK_US);
     while (!serving_is_drained(a->slots->serving) && node_now(a->node).mono_us < end_us);
+    end_us += HAND_OVER_US;
+    while (!grouped_close_routes(host_group(&a->host)) && node_now(a->node).mono_us < end_us) gossip_for(a, LOOK_US);
+    gossip_for(a, LOOK_US); /* clients take the last replies */
 }
 
 void slots_threads_stop_serving(struct app *a) {

@@ -191,7 +191,7 @@ static void step_locked(struct ordering *o, bool has_strangers, int64_t now_us) 
     for (unsigned i = 0; i < ROUTES && o->stepped_stop != STOP_HANDS_OVER; i++) steer(o, i, now_us);
     bool serves_all = o->self.role == ROLE_SERVES && !atomic_load(&o->has_regions) && !o->delegations.granted;
     atomic_store(&o->has_all_until_us, serves_all ? now_us + STALL_US : 0);
-    atomic_store(&o->host->router->orders, !serves_all || o->peer_count);
+    atomic_store(&o->host->router->orders, !serves_all || o->peers); /* a WATCH may outlast the last peer */
     atomic_store(&o->has_handed_over, o->stepped_stop && o->stepped_stop == atomic_load(&o->stop) && has_handed_over(o));
     o->due_us = min_i64(o->due_us, delegations_step(o, now_us));
     o->due_us = min_i64(o->due_us, election_announce(o, now_us));

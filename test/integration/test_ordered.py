@@ -9,7 +9,7 @@ import threading
 import pytest
 import redis
 
-from groups import grouped, key_in
+from groups import PATIENT, grouped, key_in
 from leaves import Leaf, Wire, connect
 from rest import Rest, serving
 from servers import Cluster, agree, free_port, freeze, until
@@ -41,13 +41,11 @@ def await_sequencer(clients):
 def distant(regions, *options, delay_s=0.005, **more):
     """A node for each name of a region, whose gossip is delayed. Yields the cluster and its clients; the first node is the sequencer."""
     with contextlib.ExitStack() as stack:
-        wires = [stack.enter_context(Wire(free_port(), delay_s)) for _ in regions]
-        doors = [f"127.0.0.1:{wire.port}" for wire in wires]
-        own = {i: ["--gossip-advertise", doors[i], "--region", name] for i, name in enumerate(regions)}
-        cluster = stack.enter_context(Cluster(len(regions), "--shards", "8", "--threads", "2", "--join", ",".join(doors),
-                                              "--join-patience-ms", "60000", *options, own=own, awaits_peers=False, **more))
-        for wire, port in zip(wires, cluster.gossip):
-            wire.target = port
+        gossip = [free_port() for _ in regions]
+        doors = [f"127.0.0.1:{stack.enter_context(Wire(port, delay_s)).port}" for port in gossip]
+        own = {i: ["--gossip-port", str(gossip[i]), "--gossip-advertise", doors[i], "--region", name] for i, name in enumerate(regions)}
+        common = "--shards", "8", "--threads", "2", "--join", ",".join(doors)
+        cluster = stack.enter_context(Cluster(len(regions), *common, *options, own=own, awaits_peers=False, **more))
         clients = [connect(port, decode_responses=True) for port in cluster.ports]
         until(lambda: await_sequencer(clients) == 0)
         yield cluster, clients
@@ -320,7 +318,7 @@ def test_a_stop_of_the_sequencer_and_of_a_delegate_only_pauses_clients():
             for i in 1, 0:
                 assert cluster.nodes[i].stop() == 0
                 go_on()
-                cluster.start(i)
+                cluster.start(i, *PATIENT)
                 go_on()
         assert await_sequencer(clients) == 2
         clients[0].lpush("jobs", "one")

@@ -82,7 +82,7 @@ int64_t targets_step(struct migrator *m) {
         if (holders.groups[i] > GROUP_OWN) slots_destination.route(m->host, holders.groups[i]);
     for (unsigned group = GROUP_OWN; group < atomic_load(&m->slot_map->named); group++) {
         struct route *route = atomic_load(&m->grouped->routes[group]);
-        if (!route) continue;
+        if (!route || (group != GROUP_OWN && atomic_load(&m->grouped->closes_routes))) continue;
         if (group != GROUP_OWN)
             next_us = min_i64(next_us, choose_node(m, route, &m->slot_map->names[group]));
         else if (!route_look(route).stream)
