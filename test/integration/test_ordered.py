@@ -9,6 +9,7 @@ import threading
 import pytest
 import redis
 
+from connection import Connection
 from groups import PATIENT, grouped, key_in
 from leaves import Leaf, Wire, connect
 from rest import Rest, serving
@@ -140,11 +141,11 @@ def test_blocked_clients_of_all_nodes_are_served_in_order(site):
 
 
 def test_a_transaction_with_commands_of_the_connection(site):
-    c = connect(site[0].ports[1], decode_responses=True, single_connection_client=True)
-    for command in "MULTI", "RPUSH mixed a", "CLIENT SETNAME mine", "LLEN mixed":
-        c.execute_command(*command.split(), NEVER_DECODE=True)
-    assert c.execute_command("EXEC") == [1, "OK", 1]
-    assert c.client_getname() == "mine"
+    c = Connection(site[0].ports[1])
+    for command in b"MULTI", b"RPUSH mixed a", b"CLIENT SETNAME mine", b"LLEN mixed":
+        c.ask(*command.split())
+    assert c.ask(b"EXEC") == [b":1", b"+OK", b":1"]
+    assert c.ask(b"CLIENT", b"GETNAME") == b"mine"
 
 
 def test_wait_counts_the_copies_of_an_ordered_write(site):
@@ -352,17 +353,16 @@ def test_a_sequencer_that_leaves_hands_over_first():
 @pytest.mark.parametrize("fault", ["crash", "freeze"])
 def test_a_failed_sequencer_makes_no_second_winner(fault):
     with distant("aaa") as (cluster, clients), counting(clients[1:], "count", [redis.ConnectionError]) as go_on:
-        pid = cluster.nodes[0].pid()
-        if fault == "crash":
-            cluster.nodes[0].kill()
-        else:
-            freeze(pid)
-        assert await_sequencer(clients[1:]) == 0
-        go_on()
-        if fault == "freeze":
-            assert clients[1].set("lock", "new", nx=True)
-            os.kill(pid, signal.SIGCONT)
-            assert not clients[0].set("lock", "old", nx=True)
+        pid, before = cluster.nodes[0].pid(), sequencer(clients[0])
+        try:
+            cluster.nodes[0].kill() if fault == "crash" else freeze(pid)
+            until(lambda: before != sequencer(clients[1]) == sequencer(clients[2]))
+            go_on()
+            assert clients[2].set("lock", "new", nx=True)
+        finally:
+            if fault == "freeze":
+                os.kill(pid, signal.SIGCONT)
+        assert not clients[0 if fault == "freeze" else 1].set("lock", "old", nx=True)
 
 
 def test_each_side_of_a_partition_serves_and_both_merge():
