@@ -95,7 +95,7 @@ struct server {
     struct voting *voting; /* NULL: the node is no voter */
     uint64_t lost_keys, awaited_save;
     uint64_t watched; /* the hash of what --watch has printed last */
-    bool has_joined, is_limited;
+    bool has_joined, is_limited, has_closed_routes;
     int64_t tick_us, stop_us;
     unsigned changes;
     uint64_t takes; /* a bit for each of some keys whose writes it would take */

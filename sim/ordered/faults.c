@@ -84,6 +84,10 @@ static void await_restart(struct episode *e, uint32_t node) {
 static void prepare_stop(void *server) { ordering_prepare_stop(&((struct server *)server)->host); }
 static void hand_over(void *server) { ordering_hand_over(&((struct server *)server)->host); }
 static void stop_serving_groups(void *server) { grouped_stop(host_group(&((struct server *)server)->host)); }
+static void close_routes(void *server) {
+    struct server *s = server;
+    s->has_closed_routes = grouped_close_routes(host_group(&s->host));
+}
 static void leave(void *server) { node_leave(((struct server *)server)->host.node); }
 
 struct confirmation {
@@ -115,6 +119,10 @@ static void await_other_groups(struct episode *e, uint32_t node) {
     world_enter(e->trial->world, node, stop_serving_groups, s);
     for (int64_t waited_us = 0; waited_us < HAND_OVER_US && (!waited_us || !serving_is_drained(s->serving)); waited_us += LOOK_US)
         episode_pass(e, LOOK_US);
+    for (int64_t waited_us = 0; waited_us < HAND_OVER_US && !s->has_closed_routes; waited_us += LOOK_US) {
+        world_enter(e->trial->world, node, close_routes, s);
+        episode_pass(e, LOOK_US);
+    }
 }
 
 /* As after SIGTERM. The node's clients go on until they are disconnected. */
