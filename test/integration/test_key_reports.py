@@ -8,7 +8,7 @@ import redis
 from groups import grouped, key_in
 from leaves import Leaf, Wire, members
 from servers import Cluster, agree, connected, until
-from test_http import Web, get, with_ssd
+from test_http import Web, get, metrics, with_ssd
 from voters import client, voting
 
 
@@ -25,6 +25,10 @@ def own(c, key):
 
 def id_of(c):
     return c.execute_command("ANNEAL", "NODES")[0][1]
+
+
+def sequencer_of(c):
+    return next((node[1] for node in c.execute_command("ANNEAL", "NODES") if node[node.index("sequencer") + 1] == "yes"), None)
 
 
 @pytest.fixture(scope="module")
@@ -121,18 +125,37 @@ def test_the_history_shrinks_when_maxmemory_is_set_later():
         assert "no node remembers a removal. The nodes remember all deletes since" in report(c, "logout")[0]
 
 
+def test_the_sequencer_and_the_home_of_a_key_show():
+    with Web(2, "--local-keys", "hits:") as cluster:
+        clients = [client(cluster, i) for i in range(2)]
+        connected(clients)
+        until(lambda: sequencer_of(clients[0]) and sequencer_of(clients[0]) == sequencer_of(clients[1]))
+        sequencer = sequencer_of(clients[0])
+        other = next(c for c in clients if id_of(c) != sequencer)
+        assert other.set("lock", "anna", nx=True)
+        assert {node["home"] for node in report(other, "lock")[1].values()} == {sequencer}
+        assert all(node["home"] == name and "local-keys" in node["rules"] for name, node in report(other, "hits:1")[1].items())
+        assert json.loads(get(cluster.http[0], "/state.json")[2])["sequencer"] == sequencer
+        _, values = metrics(cluster.http[clients.index(other)])
+        assert values["anneal_ordered_sequencer_info", f'{{value="{sequencer}"}}'] == 1
+        assert values["anneal_ordered_commands_forwarded_total", None] == 1
+        assert values["anneal_ordered_forwarded_time_seconds_total", None] > 0
+
+
 def test_groups_and_decided_keys():
     with grouped("aab") as (_, (a, _, b)):
         key = key_in(0, 2)
         b.set(key, 1)
         until(lambda: report(b, key)[0] == "The key exists on 2 of 2 nodes.")
         assert {node["group"] for node in report(b, key)[1].values()} == {"a"}
+        until(lambda: {node["home"] for node in report(b, key)[1].values()} == {sequencer_of(a)})
         b.delete(key)
         assert "(del, by the user default)" in report(b, key)[0]
-    with voting(3, 2) as (_, (a, _, plain)):
+    with voting(3, 2) as (_, (a, second, plain)):
         plain.set("lock:1", "anna", px=600000)
         until(lambda: report(plain, "lock:1")[0] == "The key exists on 2 of 2 nodes.")
         assert own(a, "lock:1")["rules"] == "decided"
+        assert own(a, "lock:1")["home"] in (id_of(a), id_of(second))
         plain.delete("lock:1")
         until(lambda: "(del, by the user default)" in report(plain, "lock:1")[0])
 
