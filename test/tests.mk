@@ -35,7 +35,7 @@ test-gate: deps ## the fixed list that .ci/run runs after make test: lint, seeds
 test-all: deps ## run every test: about an hour; SAN=address|undefined|thread
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/run.py --all
 
-hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions,caches,fills or ONLY=known
+hunt: deps ## look for new faults with new seeds, lives, stress and fuzzers; TIME=20m ONLY=sim,lives,stress,fuzz,differential,races,sessions,caches,ordered,fills or ONLY=known
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/hunt/hunt.py --time '$(or $(TIME),20m)' $(if $(ONLY),--only '$(ONLY)') --jobs $(JOBS) --fuzzers $(FUZZ_TARGETS)
 
 lint: deps ## includes between folders, texts of planted faults, paths in comments, and linters on new files; QUICK=1 leaves clang-tidy out, DEEP=1 follows more paths
@@ -118,15 +118,17 @@ stress: deps ## real nodes killed, stopped and partitioned under load, and a jud
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/stress/run.py --seconds $(or $(TIME),60) $(if $(SEED),--seed $(SEED)) $(STRESS_ARGS)
 
-applications: session-deps cache-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions,caches
+applications: application-deps cache-deps ## real applications from Debian and npm, on three nodes; ONLY=bullmq,express,decided,limiters,sessions,caches
 	@$(MAKE) --no-print-directory $(BUILD)/anneal-server
-	@sh net/package/deps/packages.sh $(APPLICATION_PACKAGES)
 	@sh net/package/deps/conda.sh build/conda/redis-py 'redis-py>=7.4' || [ $$? = 77 ]
 	@BUILD=$(BUILD) SAN=$(SAN) $(PYTHON) -B test/applications/run.py $(subst $(comma), ,$(ONLY))
 
 session-deps: deps
 	@sh net/package/deps/packages.sh $(SESSION_PACKAGES)
 	@sh test/deps/node.sh test/applications build/applications
+
+application-deps: session-deps
+	@sh net/package/deps/packages.sh $(APPLICATION_PACKAGES)
 
 cache-deps: session-deps
 	@sh net/package/deps/packages.sh $(CACHE_PACKAGES)
@@ -219,5 +221,5 @@ mutants-quick: deps ## try all mistakes of some files with the quickest tests, a
 
 .PHONY: test-scenarios test-races mutants-quick
 .PHONY: quick-programs test test-gate test-all hunt lint lint-workflow format all deps quick-deps test-deps unit unit-long unit-pure unit-other test-costs sim \
-    sim-groups sim-same maelstrom contention stress applications session-deps cache-deps differential releases test-stores \
+    sim-groups sim-same maelstrom contention stress applications session-deps application-deps cache-deps differential releases test-stores \
     test-page test-manual test-deb test-package test-kubernetes test-arm64 fuzz fuzz-save fuzz-deps fuzz-build mutants faults

@@ -65,6 +65,12 @@ bench-caches: cache-deps ## count stale reads and hits of cache libraries in thr
 	@$(if $(BINARY),,$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server)
 	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B -u test/bench/cache_store.py $(if $(ONLY),--only $(ONLY)) $(if $(TIME),--seconds $(TIME)) $(CACHES_ARGS)
 
+bench-ordered: application-deps ## queues, locks, streams and limiters in three regions without options, beside Redis; needs root; ONLY=times,calm,restart,kill,partition,instructions TIME=15 BINARY=... BESIDE=an earlier anneal-server ORDERED_ARGS=--help
+	@$(if $(BESIDE),sh net/package/deps/packages.sh valgrind)
+	@$(if $(BINARY),,$(MAKE) --no-print-directory -j$(JOBS) $(BUILD)/anneal-server)
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B -u test/bench/ordered.py $(if $(ONLY),--only $(ONLY)) $(if $(TIME),--seconds $(TIME)) \
+	    $(if $(BESIDE),--beside $(BESIDE)) $(ORDERED_ARGS)
+
 bench-deployed: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## three regions with TLS and a write-ahead log, beside Redis and Valkey; ONLY=load,get,getex,set,restart,rebuild ROUNDS=6 TURNS=1 SESSIONS=2000000 PEERS=redis,valkey,anneal-store BINARY=... BESIDE=...; or ONLY=steady TIME=3600
 	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) BESIDE=$(BESIDE) $(PYTHON) -B -u test/bench/deployed.py $(if $(ONLY),--only $(ONLY)) \
 	    $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(TURNS),--turns $(TURNS)) $(if $(SESSIONS),--sessions $(SESSIONS)) $(if $(TIME),--seconds $(TIME))
@@ -117,7 +123,7 @@ bench-deps: deps ## install the servers and tools that benchmarks need
 
 newest-redis:
 	@[ -x build/conda/redis/bin/redis-server ] || sh net/package/deps/conda.sh build/conda/redis redis-server || echo "bench with Debian's Redis, which is not the newest"
-$(addprefix bench-,deps decided durable full groups moving pauses ping sessions tls wan): | newest-redis
+$(addprefix bench-,deps decided durable full groups moving ordered pauses ping sessions tls wan): | newest-redis
 
 $(addprefix $(BUILD)/test/bench/,memory ranked repair timed): $(BUILD)/%: $(OBJ)/%.o $(call obj,$(LATTICE))
 	@mkdir -p $(@D)
@@ -133,4 +139,4 @@ $(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/frontend/res
 
 .PHONY: bench-store-costs bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
     bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-caches bench-deployed bench-wan bench-gossip bench-across \
-    bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis
+    bench-ordered bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis

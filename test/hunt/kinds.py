@@ -16,6 +16,10 @@ SHORT_SESSIONS = "--systems anneal --seconds 6 --sessions 6000 --may-skip"
 SESSION_LIBRARIES = "django,php,aspnet", "laravel,spring,oauth2_proxy", "php_locks,rack,spring_indexed", "better_auth"
 SHORT_CACHES = "--systems anneal --seconds 8 --may-skip"
 CACHE_LIBRARIES = "wordpress,rails,next", "mediawiki,symfony,django", "laravel,cacheops,keyv"
+SHORT_ORDERED = "--systems anneal --seconds 6 --may-skip"
+ORDERED_APPLICATIONS = ("bullmq,redlock,gcra,limits_fixed", "sidekiq,php,symfony_window,flexible,laravel_throttle",
+                        "celery,socket_io,symfony_bucket,express,limits_moving")
+ORDERED_PHASES = "calm,restart", "kill,calm", "partition,calm", "partition,kill"
 
 # runs: how many seeds the command tries.
 Trial = collections.namedtuple("Trial", "command runs", defaults=(1,))
@@ -47,14 +51,17 @@ def all_kinds(fuzzers):
                 for seed, libraries in zip(new_seeds(), in_turn(SESSION_LIBRARIES)))
     caches = (Trial(f"{IN_BUILD}{PYTHON} test/bench/cache_store.py {SHORT_CACHES} --libraries {libraries} --seed {seed}")
               for seed, libraries in zip(new_seeds(), in_turn(CACHE_LIBRARIES)))
+    ordered = (Trial(f"{IN_BUILD}{PYTHON} test/bench/ordered.py {SHORT_ORDERED} --applications {names} --only {phases} --seed {seed}")
+               for seed, (names, phases) in zip(new_seeds(), in_turn(list(itertools.product(ORDERED_APPLICATIONS, ORDERED_PHASES)))))
     return [
         Kind("sim", 24, [f"{BUILD}/anneal-sim"], sim, is_cpu_bound=True, has_tally=True),
-        Kind("lives", 34, [SERVER, LAST_RELEASE], lives, has_tally=True),
+        Kind("lives", 30, [SERVER, LAST_RELEASE], lives, has_tally=True),
         Kind("stress", 8, [SERVER], stress, has_tally=True),
         Kind("fuzz", 16, ["fuzz-deps", "fuzz-build"], fuzz, is_cpu_bound=True),
         Kind("differential", 4, [SERVER], differential),
         Kind("races", 2, ["all"], races),
         Kind("sessions", 6, [SERVER, "session-deps"], sessions),
         Kind("caches", 4, [SERVER, "cache-deps"], caches),
+        Kind("ordered", 4, [SERVER, "application-deps"], ordered),
         Kind("fills", 2, [SIM_CACHE_KEYS], fills, is_cpu_bound=True),
     ]

@@ -19,6 +19,7 @@ class Limiter:
     def __post_init__(self):
         self.prefix, exact, holds = ROWS[self.title]
         self.holds, self.is_atomic = {"yes": True, "**no**": False}[holds], {"yes": True, "if decided": True, "no": False}[exact]
+        self.is_exact = exact == "yes"  # without any option
         program = CALLERS / self.program
         self.command = [*INTERPRETERS[program.suffix], program, self.name]
 

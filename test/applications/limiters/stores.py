@@ -17,23 +17,32 @@ def at_once(function, items):
         return list(pool.map(function, items))
 
 
+class Failed(Exception):
+    """A call got an error or no answer. It may have been counted."""
+
+
 class Caller:
     """A process of an application. It reads a key, a limit and a window in seconds, and answers yes or no."""
 
-    def __init__(self, store, machine, limiter):
+    def __init__(self, store, machine, limiter, log=None):
         self.name, self.times_s = limiter.name, []
         with store.network.inside(machine):
-            self.process = subprocess.Popen(limiter.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True,
+            self.process = subprocess.Popen(limiter.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True,
                                             env={**os.environ, "PORT": str(store.network.port)})
-        store.enter_context(self.process)
-        store.callback(self.process.kill)
+        store.callback(self.close)
 
-    def call(self, key, limit, window_s):
+    def close(self):
+        with contextlib.suppress(BrokenPipeError), self.process:
+            self.process.kill()
+
+    def call(self, key, limit, window_s, patience_s=6 * far.PATIENCE_S):
         began = time.monotonic()
         print(f"{self.name}_{key}", limit, window_s, file=self.process.stdin, flush=True)
-        assert select.select([self.process.stdout], [], [], 6 * far.PATIENCE_S)[0], f"{self.name} does not answer"
+        if not select.select([self.process.stdout], [], [], patience_s)[0]:
+            raise Failed(f"{self.name} does not answer")
         answer = self.process.stdout.readline().strip()
-        assert answer in ("yes", "no"), f"{self.name} has failed: {answer}"
+        if answer not in ("yes", "no"):
+            raise Failed(f"{self.name} has failed: {answer}")
         self.times_s.append(time.monotonic() - began)
         return answer == "yes"
 

@@ -49,6 +49,9 @@ class Store(far.Regions):
         path.touch(0o600)
         path.write_text(text)
 
+    def url(self, library):
+        return f"rediss://{library.name}:{self.password}@127.0.0.1:{TLS_PORT}"
+
     def connect(self, i, user="admin"):
         """To the server on a machine, or to the load balancer on a web machine."""
         client = super().connect(i, TLS_PORT)

@@ -40,9 +40,9 @@ def port_of(store, library):
     return FIRST_PORT + store.libraries.index(library)
 
 
-def start_balancer(store, place):
+def start_balancer(store, place, more=""):
     backends = [f"    server n{i} {store.network.host(i)}:{TLS_PORT} tcp-ut 5s\n" for i in store.nodes_for(place)]
-    store.write(f"{place}.cfg", BALANCER + "".join(backends))
+    store.write(f"{place}.cfg", BALANCER + more + "".join(backends))
     store.run(store.web[place], f"haproxy-{place}", ["/usr/sbin/haproxy", "-f", f"{place}.cfg"], TLS_PORT)
 
 
@@ -53,9 +53,8 @@ def start(store, start_proxy=start_balancer):
         for library in store.libraries:
             port, ca_file = port_of(store, library), store.files["ca.crt"]
             # SSL_CERT_FILE keeps Python from loading all of the system's authorities for each connection.
-            environment = [f"STORE_URL=rediss://{library.name}:{store.password}@127.0.0.1:{TLS_PORT}", f"STORE_CA={ca_file}",
-                           f"SSL_CERT_FILE={ca_file}", f"PORT={port}", f"NODE_PATH={ROOT}/build/applications/node_modules",
-                           "PHP_CLI_SERVER_WORKERS=6"]
+            environment = [f"STORE_URL={store.url(library)}", f"STORE_CA={ca_file}", f"SSL_CERT_FILE={ca_file}", f"PORT={port}",
+                           f"NODE_PATH={ROOT}/build/applications/node_modules", "PHP_CLI_SERVER_WORKERS=6"]
             store.run(machine, f"{library.name}-{region}", environment + library.command(port, ca_file), port)
 
     store.start(*store.nodes)

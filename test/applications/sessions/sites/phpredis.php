@@ -4,7 +4,10 @@
 // PHP only warns if it cannot lock, read or write a session.
 set_error_handler(fn($level, $text) => throw new ErrorException($text));
 $store = parse_url(getenv('STORE_URL'));
-session_save_path("tls://$store[host]:$store[port]?persistent=1&auth[user]=$store[user]&auth[pass]=$store[pass]");
+session_save_path(match ($store['scheme']) {
+    'redis' => "tcp://$store[host]:$store[port]?persistent=1",
+    'rediss' => "tls://$store[host]:$store[port]?persistent=1&auth[user]=$store[user]&auth[pass]=$store[pass]",
+});
 session_start();
 
 [$user, $cart, $path] = [$_SESSION['user'] ?? null, $_SESSION['cart'] ?? 0, strtok($_SERVER['REQUEST_URI'], '?')];

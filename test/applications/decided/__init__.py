@@ -1,0 +1,1 @@
+"""Programs that contend for queues and locks. trials.py describes their roles."""
