@@ -254,6 +254,14 @@ static void pull_from(struct gossip *g, struct member *m, int64_t patience_us) {
     transfer_send(g, m, &w);
 }
 
+void pulls_hurry(struct gossip *g, struct member *from, uint32_t shard, int64_t silent_us) {
+    struct shard_view *v = &g->replication->shards[shard];
+    const struct member *asked = v->pull.token ? member_find(g, v->pull.peer) : NULL;
+    if (asked && asked != from && g->now.mono_us - asked->last_message_us > silent_us) pull_end(g, v);
+    shard_view_behind(g, shard, 0);
+    if (!v->pull.token) pull_from(g, from, 0);
+}
+
 /* Cancels a planned pull if deltas have closed the gap to all members. */
 static void check_behind(struct gossip *g, uint32_t s) {
     struct shard_view *v = &g->replication->shards[s];

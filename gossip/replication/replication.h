@@ -377,6 +377,8 @@ node_listener digests_on_resync;
 void shard_view_behind(struct gossip *g, uint32_t shard, int64_t grace_us); /* a peer has more: pull after this time */
 /* The same after a digest of a neighbour. The wait goes on for as long as the missing deltas keep coming. */
 void shard_view_awaits(struct gossip *g, uint32_t shard, int64_t grace_us);
+/* Pulls the shard from a member that is ahead, at once. A running pull ends if its peer has been silent for `silent_us`. */
+void pulls_hurry(struct gossip *g, struct member *from, uint32_t shard, int64_t silent_us);
 int64_t pulls_tick(struct gossip *g);
 void pull_request_fini(struct pull_request *request);
 message_reader pull_read, answer_read;

@@ -122,7 +122,7 @@ struct missing {
     bool required, others, excused, pulled;
 };
 
-static struct missing look_at_lacks(struct gossip *g, struct causal *c, struct member *from) {
+static struct missing look_at_lacks(struct gossip *g, struct causal *c, struct member *from, bool is_late) {
     struct lack *all = (struct lack *)(void *)c->lacks.data;
     struct missing missing = {0};
     size_t kept = 0;
@@ -130,7 +130,8 @@ static struct missing look_at_lacks(struct gossip *g, struct causal *c, struct m
         struct lack *l = &all[i];
         if (is_here(g, l)) continue;
         bool is_senders = replica_id_compare(l->writer, from->id) == 0, is_pulled = !is_senders && comes_only_by_pull(g, l);
-        if (is_pulled && is_ahead(g, from, l->shard)) shard_view_behind(g, l->shard, 0);
+        bool pulls = (is_pulled || (is_late && !l->is_excused)) && !atomic_load(&g->paused);
+        if (pulls && is_ahead(g, from, l->shard)) pulls_hurry(g, from, l->shard, UNHEARD_US);
         missing.pulled |= is_pulled;
         *(l->is_excused ? &missing.excused : is_senders || is_pulled || c->is_strict ? &missing.required : &missing.others) = true;
         all[kept++] = *l;
@@ -159,15 +160,14 @@ enum causal_state causal_look(struct gossip *g, struct causal *c, struct member 
     if (u.bad || (!b->has_read_marks && !read_marks(g, c, marks))) return CAUSAL_MALFORMED;
     b->has_read_marks = true;
     *messages = u.rest;
-    struct missing missing = look_at_lacks(g, c, from);
-    int64_t waited_us = g->now.mono_us - b->since_us;
+    int64_t waited_us = g->now.mono_us - b->since_us, pause_us = ASK_US + round_trip_us(from);
+    struct missing missing = look_at_lacks(g, c, from, waited_us >= 2 * pause_us); /* the node that relays the deltas may be cut off */
     bool awaits_others = missing.others && !missing.excused && waited_us < THIRD_NODES_US + 2 * gossip_trip_us(g);
     if (!missing.required && !awaits_others) {
         if (missing.others) excuse(c, missing.excused);
         return CAUSAL_READY;
     }
     if (waited_us >= patience_us) return CAUSAL_LATE;
-    int64_t pause_us = ASK_US + round_trip_us(from);
     if ((missing.pulled || waited_us >= pause_us) && g->now.mono_us >= b->ask_us && !atomic_load(&g->paused)) {
         b->ask_us = g->now.mono_us + pause_us + waited_us;
         points_ask(g, from);

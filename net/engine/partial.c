@@ -29,7 +29,8 @@ enum partial_effect partial_effect_of(const struct call *call, const struct key_
 bool partial_is_enough(const struct call *call, const struct key_use *use) {
     enum partial_effect effect = partial_effect_of(call, use);
     if (effect == PARTIAL_EXACT || effect == PARTIAL_WRONG) return effect == PARTIAL_EXACT;
-    if (!gossip_gets_all_values(call->node->gossip) || !call->session || call->session->has_awaited || call->session->has_ordered) return false;
+    if (!gossip_gets_all_values(call->node->gossip) || !call->session || call->session->has_awaited || call->session->has_ordered)
+        return false;
     struct key_ref ref;
     uint32_t index = use_shard(call, use, &ref);
     if (use->flags & USE_ACCESS) node_fetch(call->node, index, ref.hash, call->mono_us); /* the client will want the rest next */
