@@ -108,6 +108,7 @@ struct episode {
     unsigned key_numbers;
     struct shared_key *keys, *in_use[KEYS_IN_USE];
     unsigned key_count;
+    int64_t settled_us; /* until then, better candidates may replace the first sequencer */
     enum episode_fault fault;
     int64_t begin_us, end_us; /* of the fault, or NEVER_US */
     uint32_t victim;

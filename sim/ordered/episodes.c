@@ -66,6 +66,7 @@ struct episodes_result episodes_run(uint64_t seed, const struct swarm *swarm, bo
     t->clients = episode_clients(&e);
     t->is_calm = true; /* so calm_await waits until the nodes agree */
     calm_await(t, "the start");
+    e.settled_us = episode_now(&e) + SECOND_US + episode_trip_us(&e);
     world_faults_begin(t->world); /* the delays of frames and threads */
     for (int64_t ops = 0; ops < swarm->ops && !t->has_failed; ops += OPS_PER_EPISODE) {
         begin(&e);

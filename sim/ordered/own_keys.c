@@ -29,7 +29,7 @@ static void on_end(struct episode *e, struct episode_client *c, const struct que
     const struct own_step *step = q->form;
     c->own.is_given_up |= outcome != OUTCOME_DONE;
     /* A new sequencer cannot know that a watched key has not changed. */
-    c->own.is_given_up |= reply_begins(reply, "*-1") && e->begin_us != NEVER_US;
+    c->own.is_given_up |= reply_begins(reply, "*-1") && (e->begin_us != NEVER_US || q->sent_us < e->settled_us);
     if (c->own.is_given_up) return;
     if (episode_number(reply) == step->reply) {
         e->counts.own_writes++;

@@ -195,7 +195,8 @@ static void check_abort(struct episode *e, const struct episode_client *c, const
     const struct history *h = &q->key->history;
     for (const struct operation *op = h->ops; op < h->ops + h->count; op++)
         if (op != q->op && op->effect != EFFECT_READ && (op->outcome == OUTCOME_UNKNOWN || op->end_us >= c->shared.watched_us)) return;
-    if (e->begin_us == NEVER_US) trial_fail(e->trial, "n%u aborts a transaction, although no client wrote K{%u}", c->node, q->key_number);
+    if (e->begin_us == NEVER_US && c->shared.watched_us >= e->settled_us)
+        trial_fail(e->trial, "n%u aborts a transaction, although no client wrote K{%u}", c->node, q->key_number);
 }
 
 /* ------------------------------------------------------------------ replies */

@@ -94,7 +94,7 @@ static bool serves_in_order(const struct episode *e, const struct shared_key *k)
     const struct history *h = &k->history;
     int64_t slack_us = FAIRNESS_TRIPS * episode_trip_us(e);
     for (const struct operation *first = h->ops; first < h->ops + h->count; first++) {
-        if (!(k->blocking >> (first - h->ops) & 1) || first->end_us >= e->begin_us) continue;
+        if (!(k->blocking >> (first - h->ops) & 1) || first->begin_us < e->settled_us || first->end_us >= e->begin_us) continue;
         int64_t until_us = first->result ? min_i64(first->end_us, h->ops[first->result - 1].begin_us) : first->end_us; /* its job came */
         for (const struct operation *later = first + 1; later < h->ops + h->count; later++) {
             bool has_job = k->blocking >> (later - h->ops) & 1 && later->outcome == OUTCOME_DONE && later->result;
