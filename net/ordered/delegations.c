@@ -267,6 +267,13 @@ bool delegations_need_round(struct ordering *o) {
     return false;
 }
 
+uint64_t delegations_lost(const struct ordering *o) {
+    const struct delegations *d = &o->delegations;
+    for (const struct delegated_region *r = d->regions + 1; r <= d->regions + d->region_count; r++)
+        if (r->granted && !election_peer(o, r->delegate)) return r->delegate;
+    return 0;
+}
+
 void delegations_put_leases(const struct ordering *o, struct buf *out) {
     const struct delegations *d = &o->delegations;
     for (const struct delegated_region *r = d->regions + 1; r <= d->regions + d->region_count; r++) {

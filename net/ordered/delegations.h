@@ -66,6 +66,7 @@ bool delegations_claim(struct ordering *o, struct ordered_keys *keys, const stru
 bool delegations_pin(struct ordering *o, uint64_t name, int64_t now_us); /* for an undeclared key; false while it must come back */
 void delegations_grant_due(struct ordering *o, int64_t now_us);          /* before replies leave */
 bool delegations_need_round(struct ordering *o);                         /* a delegate has failed or stops */
+uint64_t delegations_lost(const struct ordering *o);                     /* a delegate with keys that is not heard; 0: none */
 void delegations_put_leases(const struct ordering *o, struct buf *out);
 void delegations_take_from_member(struct ordering *o, const struct ordering_peer *p, const struct sequencer_message *m);
 

@@ -98,6 +98,8 @@ static enum home home_for_member(struct ordering *o, const struct call *call, st
     if (found == DELEGATED) return HOME_DELEGATE;
     /* A command that is sent into a partition would cost its client the connection. */
     if (!election_is_fresh(election_peer(o, election_target(o)), call->mono_us)) return HOME_UNKNOWN;
+    /* A round waits until the asker has its request back, and the detour would wait for that round. */
+    if (asker && o->via) return HOME_UNKNOWN;
     delegations_give_back(o, keys);
     return HOME_SEQUENCER;
 }

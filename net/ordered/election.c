@@ -64,6 +64,8 @@ static void close_stream(const struct ordering *o, uint64_t *stream) {
 
 /* From now on, no ordered command begins here. */
 static void give_up_keys(struct ordering *o) {
+    close_stream(o, &o->follows.sync_stream);
+    o->follows.lost_delegate = 0;
     atomic_store(&o->has_all_until_us, 0);
     delegations_clear(o);
 }
@@ -95,6 +97,7 @@ static void follow(struct ordering *o, uint64_t node, uint64_t stream, uint64_t 
 }
 
 static void begin_round(struct ordering *o, int64_t now_us) {
+    o->lost_delegate = delegations_lost(o);
     follow(o, o->self.node, 0, ++o->self.term);
     o->self.role = ROLE_ASKS;
     o->round_us = now_us;
@@ -108,7 +111,7 @@ static void ask(struct ordering *o, struct ordering_peer *p, int64_t now_us) {
         p->opened_us = now_us;
         p->is_asked = p->has_answered = false;
     }
-    if (p->stream && !p->is_asked) election_send(o, p->stream, (struct sequencer_message){ITEM_ASK, .subject = o->self.term});
+    if (p->stream && !p->is_asked) election_send(o, p->stream, (struct sequencer_message){ITEM_ASK, o->self.term, o->lost_delegate, 0});
     p->is_asked = p->stream;
 }
 
@@ -118,7 +121,17 @@ static bool have_all_answered(const struct ordering *o) {
     return true;
 }
 
+/* A delegate that only the sequencer does not reach has answered its clients, so the round needs its writes. */
+static bool awaits_lost_delegate(struct ordering *o, int64_t now_us) {
+    if (!election_is_fresh(election_peer(o, o->follows.lost_delegate), now_us)) return false;
+    if (o->follows.sync_stream) return true;
+    o->follows.sync_stream = gossip_stream_open(ordering_gossip(o), STREAM_SEQUENCER, o->follows.lost_delegate, &o->user);
+    if (o->follows.sync_stream) election_send(o, o->follows.sync_stream, (struct sequencer_message){.item = ITEM_SYNC});
+    return true;
+}
+
 void election_end_drain(struct ordering *o, int64_t now_us) {
+    if (o->follows.owes_answer && awaits_lost_delegate(o, now_us)) return;
     if (o->follows.owes_answer && !leads(o))
         election_send(o, o->follows.stream, (struct sequencer_message){ITEM_ANSWER, .subject = o->follows.term});
     o->follows.owes_answer = false;
@@ -173,6 +186,7 @@ void election_step(struct ordering *o, bool has_strangers, int64_t now_us) {
     if (followed && followed->said.role == ROLE_FOLLOWS) follow_nobody(o);
     if (asker && asker->ask_stream && best->role != ROLE_FOLLOWS && best->term == asker->ask_term) {
         follow(o, best->node, asker->ask_stream, asker->ask_term);
+        o->follows.lost_delegate = asker->ask_delegate;
         asker->ask_stream = 0;
     }
     if (o->follows.node) o->followed_us = now_us;
@@ -277,6 +291,13 @@ static void take_message(struct ordering *o, struct ordering_peer *p, uint64_t s
         if (p->ask_stream != stream && p->ask_stream != o->follows.stream) close_stream(o, &p->ask_stream);
         p->ask_stream = stream;
         p->ask_term = m->subject;
+        p->ask_delegate = m->delegate;
+        ordering_ring(o);
+    } else if (m->item == ITEM_SYNC) {
+        election_send(o, stream, (struct sequencer_message){.item = ITEM_SYNCED});
+    } else if (m->item == ITEM_SYNCED && stream == o->follows.sync_stream) {
+        close_stream(o, &o->follows.sync_stream);
+        o->follows.lost_delegate = 0;
         ordering_ring(o);
     } else if (m->item == ITEM_ASK) {
         gossip_stream_close(ordering_gossip(o), stream);
@@ -306,6 +327,7 @@ static void on_closed(void *ordering, uint64_t stream) {
     struct ordering *o = ordering;
     pthread_mutex_lock(&o->lock);
     if (stream == o->follows.stream) follow_nobody(o);
+    if (stream == o->follows.sync_stream) o->follows.sync_stream = 0;
     for (struct ordering_peer *p = o->peers; p < o->peers + o->peer_count; p++) {
         if (p->ask_stream == stream) p->ask_stream = 0;
         if (p->stream != stream) continue;

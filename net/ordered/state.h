@@ -22,6 +22,8 @@ enum sequencer_item {
     ITEM_RECALL,
     ITEM_RETURN,
     ITEM_NEED,
+    ITEM_SYNC,
+    ITEM_SYNCED,
     SEQUENCER_ITEMS
 };
 struct sequencer_message {
@@ -51,6 +53,7 @@ struct ordering_peer {
     struct candidate said;
     int64_t heard_us;
     uint64_t ask_stream, ask_term; /* its ASK that this node has not accepted yet; 0: none */
+    uint64_t ask_delegate;         /* the delegate that the asker has lost; 0: none */
     /* While this node asks or serves. */
     uint64_t stream;
     int64_t opened_us;
@@ -87,8 +90,9 @@ struct ordering {
     struct {
         uint64_t node, stream, term; /* node 0: none. It is this node while that asks or serves */
         bool owes_answer;
+        uint64_t lost_delegate, sync_stream; /* the answer must cover its writes, if this node hears it */
     } follows;
-    uint64_t via;
+    uint64_t via, lost_delegate;
     bool leaves_routes, wakes_waiters;
     enum stop_phase stepped_stop;
     int64_t leaving_us[2];
