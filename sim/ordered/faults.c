@@ -49,8 +49,9 @@ bool episode_may_fail(const struct episode *e, uint32_t node, int64_t sent_us, e
     switch (e->fault) {
     case FAULT_CRASH:
     case FAULT_FREEZE:
-    case FAULT_BROKEN_LINK:
         return follows_soon(e, sent_us, e->begin_us);
+    case FAULT_BROKEN_LINK: /* a connection that has been silent may be dialled anew just after it works again */
+        return follows_soon(e, sent_us, e->begin_us) || follows_soon(e, sent_us, e->end_us);
     case FAULT_PARTITION:
         if (follows_soon(e, sent_us, e->begin_us) || follows_soon(e, sent_us, e->end_us)) return true;
         return excuse(EXCUSE_GROUP_REFUSAL, episode_has_groups(e) && episode_now(e) >= e->begin_us); /* a side may lack a group */
