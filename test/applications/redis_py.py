@@ -23,9 +23,8 @@ def story(*ports):
     until(lambda: all(node.get("redis_py:visits") == "1500" for node in nodes))
 
     with first.lock("redis_py:report", timeout=60):
-        until(lambda: second.exists("redis_py:report"))
         assert not second.lock("redis_py:report", blocking=False).acquire()
-    until(lambda: second.lock("redis_py:report", timeout=60, blocking=False).acquire())
+    assert second.lock("redis_py:report", timeout=60, blocking=False).acquire()
     return "1500 visits that pipelines counted on three nodes are 1500 everywhere; a lock of node 1 is held at node 2, and free when released"
 
 

@@ -22,8 +22,7 @@ from slow_links import Links, spawn  # noqa: E402
 REGIONS, DELAY_S = ("eu", "us", "ap"), 0.03
 MODULES, PAGE = pathlib.Path(os.environ["NODE_PATH"]), pathlib.Path(ROOT, "net/docs/rest.md").read_text()
 USERS = "--user", "app on >secret ~* &* +@all -@dangerous", "--user", "worker on >change-me ~sess:* ~limit:* +@all -@dangerous"
-OPTIONS = ("--voter", "yes", "--decided-keys", "lock: bucket:", "--ask-peers", "user:",
-           "--final-deletes", "user:session: 86400 except *:by-user-id:*")
+OPTIONS = "--ask-peers", "user:", "--final-deletes", "user:session: 86400 except *:by-user-id:*"
 NGINX = """daemon off; master_process off; pid nginx.pid; error_log stderr; events {}
 http { access_log off; client_body_temp_path .; proxy_temp_path .; fastcgi_temp_path .; uwsgi_temp_path .; scgi_temp_path .;
     upstream anneal { server 127.0.0.1:%d; keepalive 8; }
@@ -54,7 +53,7 @@ def start_regions(stack):
     for door, port in zip(links.doors, cluster.gossip):
         spawn(links.relay, door, port)
     clients = [connect(port) for port in cluster.ports]
-    until(lambda: all(c.info().get("decided_available") and c.info()["peers_up"] == 2 for c in clients), 60)
+    until(lambda: all(c.info()["peers_up"] == 2 for c in clients), 60)
     links.delay_s = DELAY_S
     ports.append(free_port())
     wire = stack.enter_context(Wire(cluster.ports[2], DELAY_S))

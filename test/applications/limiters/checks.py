@@ -43,7 +43,7 @@ def check_partition(store):
         expect("after a partition", store.each(lambda callers: admitted(callers, "cut")), lambda _, n: n == 0)
 
 
-def check_decided(store):
+def check_exact(store, what, is_exact, is_exact_in_turns):
     """Describes each limiter: the calls admitted at once, and the median time of a call in the quickest and the slowest region."""
     def call_alone(callers):
         count = admitted(callers * (LIMIT // len(REGIONS) + 1), "turns")
@@ -51,14 +51,19 @@ def check_decided(store):
         times[callers[0].name] = f"{medians[0]:.0f} to {medians[-1]:.0f} ms"
         return count
 
-    times, client = {}, store.clients[0]
-    until(far.PATIENCE_S, lambda: all(c.info("decided")["decided_available"] == "1" for c in store.clients.values()), lambda: "no leader")
-    expect("decided, in turns", store.each(call_alone), lambda _, n: n == LIMIT)
+    times = {}
+    expect(what + ", in turns", store.each(call_alone), lambda limiter, n: n == LIMIT if is_exact_in_turns(limiter) else n >= LIMIT)
     counts = store.each(lambda callers: sum(at_once(lambda caller: admitted([caller] * (LIMIT // 2), "at_once"), callers)))
-    expect("decided, at once", counts, lambda limiter, n: n == LIMIT if limiter.is_atomic else n >= LIMIT)
-    merged = [key for key in client.ask("KEYS", "*") if not key.startswith(tuple(limiter.prefix for limiter in LIMITERS))]
+    expect(what + ", at once", counts, lambda limiter, n: n == LIMIT if is_exact(limiter) else n >= LIMIT)
+    return {name: f"{what}: {counts[name]} of {LIMIT}, {times[name]}" for name in times}
+
+
+def check_decided(store):
+    until(far.PATIENCE_S, lambda: all(c.info("decided")["decided_available"] == "1" for c in store.clients.values()), lambda: "no leader")
+    said = check_exact(store, "decided", lambda limiter: limiter.is_atomic, lambda _: True)
+    merged = [key for key in store.clients[0].ask("KEYS", "*") if not key.startswith(tuple(limiter.prefix for limiter in LIMITERS))]
     assert not merged, f"no limiter has the prefix of {merged}"
-    return {name: f"{counts[name]} for a limit of {LIMIT}, {times[name]}" for name in times}
+    return said
 
 
 def measure(cluster, redis, limit, window_s):
@@ -86,12 +91,15 @@ def run(limiters, on_redis):
         if on_redis:
             return "each admits its limit"
         with stores.anneal(limiters) as cluster:
+            ordered = check_exact(cluster, "no option", *[lambda limiter: limiter.is_exact] * 2)
+        prefixes = " ".join({limiter.prefix for limiter in limiters})
+        with stores.anneal(limiters, "--local-keys", prefixes) as cluster:
             expect("through one node", cluster.each(lambda callers: admitted(callers[:1] * ROUNDS, "home")), lambda _, n: n == LIMIT)
             check_partition(cluster)
             check_concurrent_calls(cluster)
             cluster.meet()
             ratios = [dict(measure(cluster, redis, *load)) for load in LOADS]
-    with stores.anneal(limiters, "--voter", "yes", "--decided-keys", " ".join({limiter.prefix for limiter in limiters})) as cluster:
+    with stores.anneal(limiters, "--voter", "yes", "--decided-keys", prefixes) as cluster:
         decided = check_decided(cluster)
-    lines = [f"  {name:17}{''.join(f'{ratio[name]:31}' for ratio in ratios)}decided: {decided[name]}" for name in cluster.callers]
-    return "\n".join(["each does what the manual says. Calls admitted by anneal/Redis:", *lines])
+    lines = [f"  {name:17}{ordered[name]:38}{decided[name]:38}{''.join(f'{ratio[name]:31}' for ratio in ratios)}" for name in decided]
+    return "\n".join(["each does what the manual says. Calls admitted at once and their time, then by local-keys/Redis:", *lines])
