@@ -93,7 +93,7 @@ def run(limiters, on_redis):
         with stores.anneal(limiters) as cluster:
             ordered = check_exact(cluster, "no option", *[lambda limiter: limiter.is_exact] * 2)
         prefixes = " ".join({limiter.prefix for limiter in limiters})
-        with stores.anneal(limiters, "--local-keys", prefixes) as cluster:
+        with stores.anneal(limiters, "--local-keys", prefixes + " symfony_check_support_time") as cluster:  # a probe by its lock
             expect("through one node", cluster.each(lambda callers: admitted(callers[:1] * ROUNDS, "home")), lambda _, n: n == LIMIT)
             check_partition(cluster)
             check_concurrent_calls(cluster)
