@@ -26,6 +26,7 @@ CLOCK = os.path.join(os.path.dirname(SERVER), "test", "integration", "clock.so")
 LOST_WRITES = 2  # the exit code of a node whose writes no peer has confirmed
 PEERS_UNSEEN = {"--join", "--logfile"}  # with these options, a node may not print that it has met the others
 NO_DISK = ("--appendonly", "no", "--save", "")  # a node that runs from memory alone
+LOCAL = ("--local-keys", "match *")  # each node runs all commands itself, as it does in a partition
 KEYED = ("--cluster-key-file", os.path.join(ROOT, "test/integration/cluster.key"))  # a cluster needs a key if its clients must log in
 LIFETIME_S = "600"  # whatever happens to the test
 
@@ -107,6 +108,18 @@ def connected(clients):
 
 def agree(clients, seconds=30):
     until(lambda: len({digest(c) for c in clients}) == 1, seconds)
+
+
+@contextlib.contextmanager
+def all_keys_local(*clients):
+    """For a test that cuts nodes off, and does not wait until each side has its own sequencer."""
+    for client in clients:
+        client.config_set("local-keys", "match *")
+    try:
+        yield
+    finally:
+        for client in clients:
+            client.config_set("local-keys", "")
 
 
 def with_hosts(folder):

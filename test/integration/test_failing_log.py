@@ -6,12 +6,12 @@ import socket
 import pytest
 import redis
 
-from servers import Cluster, connected, until
+from servers import LOCAL, Cluster, connected, until
 
 
 @pytest.fixture(params=["always", "everysec"])
 def cluster(request):
-    with Cluster(2, "--appendonly", "yes", "--appendfsync", request.param, "--logfile", "/dev/null") as nodes:
+    with Cluster(2, *LOCAL, "--appendonly", "yes", "--appendfsync", request.param, "--logfile", "/dev/null") as nodes:
         nodes.clients = [redis.Redis("127.0.0.1", port, socket_timeout=60) for port in nodes.ports]
         connected(nodes.clients)
         yield nodes

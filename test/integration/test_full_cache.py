@@ -14,7 +14,7 @@ import urllib.request
 import pytest
 import redis
 
-from servers import NO_DISK, PATIENCE, Cluster, agree, connected, free_port, freeze, keys_in_memory, until
+from servers import LOCAL, NO_DISK, PATIENCE, Cluster, agree, all_keys_local, connected, free_port, freeze, keys_in_memory, until
 
 MB = 1 << 20
 LARGE = 0
@@ -361,7 +361,8 @@ class Pair:
         self.wait_for_values(20)
         self.large.execute_command("DEBUG", "GOSSIP", "PAUSE")
         evict_all(self.small)  # a fetch of the test before may have been answered late
-        yield
+        with all_keys_local(self.small):
+            yield
         self.large.execute_command("DEBUG", "GOSSIP", "RESUME")
         agree(self.cache.clients)
 
@@ -425,7 +426,7 @@ def test_evicted_keys_are_listed_while_the_peer_has_them_on_its_ssd(tmp_path):
 
 @pytest.mark.long
 def test_reads_delete_no_key_of_a_forgotten_member():
-    with Cache(LARGE, 8 * MB) as cache:
+    with Cache(LARGE, 8 * MB, options=LOCAL) as cache:
         pair = Pair(cache, 0)
         pair.large.mset({"undeclared": page(3), "sorted": page(4)})
         pair.evict()
@@ -446,7 +447,7 @@ def test_reads_delete_no_key_of_a_forgotten_member():
 
 @pytest.mark.long
 def test_exists_agrees_with_a_later_read_of_its_script_if_the_value_is_lost_meanwhile():
-    with Cache(LARGE, 8 * MB) as cache:
+    with Cache(LARGE, 8 * MB, options=LOCAL) as cache:
         pair = Pair(cache, 0)
         pair.evict()
         pair.small.config_set("evicted-writes-ms", 60000)

@@ -5,7 +5,7 @@ import pytest
 from groups import grouped, key_in
 from leaves import Leaf, members
 from pymemcache.client.base import Client as Memcached
-from servers import agree, connected, until
+from servers import LOCAL, agree, connected, until
 from test_ssd import EDGE, LOG, cool, nodes, ssd
 
 PAGE = "old" * 2000
@@ -157,7 +157,7 @@ def test_memcached_deletes_and_adds():
 
 
 def test_a_delete_of_an_absent_key_is_no_event():
-    with members(2, "--notify-keyspace-events", "KA") as cluster:
+    with members(2, *LOCAL, "--notify-keyspace-events", "KA") as cluster:
         home, far = cluster.clients
         connected(cluster.clients)
         events = far.pubsub(ignore_subscribe_messages=True)

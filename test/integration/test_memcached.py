@@ -11,7 +11,7 @@ import redis
 
 import groups
 from leaves import Leaf
-from servers import Cluster, Server, agree, connected, free_port, until
+from servers import Cluster, Server, agree, all_keys_local, connected, free_port, until
 
 
 class Connection:
@@ -199,7 +199,8 @@ def test_a_chosen_cas_is_the_same_on_all_nodes(pair):
     assert a.ask("ms k 1 E5\r\n1") == "HD"
     agree(pair.clients)
     pair.clients[0].execute_command("DEBUG", "GOSSIP", "PAUSE")
-    assert a.ask("ma k C5 E6 c") == "HD c6" and b.ask("ma k C5 E7 c") == "HD c7"
+    with all_keys_local(*pair.clients):
+        assert a.ask("ma k C5 E6 c") == "HD c6" and b.ask("ma k C5 E7 c") == "HD c7"
     pair.clients[0].execute_command("DEBUG", "GOSSIP", "RESUME")
     agree(pair.clients)
     assert a.version_of("k") == b.version_of("k") > 7, "no client has seen the sum of both increments"

@@ -2,7 +2,7 @@
 import pytest
 
 from differential import Connection, Error
-from servers import Cluster, until
+from servers import LOCAL, Cluster, until
 
 
 def plain(reply):
@@ -24,7 +24,7 @@ def fields(flat):
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Cluster(2, "--final-deletes", "final: 60", "--notify-keyspace-events", "KA") as nodes:
+    with Cluster(2, *LOCAL, "--final-deletes", "final: 60", "--notify-keyspace-events", "KA") as nodes:
         yield nodes
 
 

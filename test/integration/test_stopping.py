@@ -58,12 +58,12 @@ def test_a_node_waits_for_a_peer_that_stalls_also_after_a_second_sigterm():
 
 def test_a_peer_that_stalls_is_waited_for_although_another_has_the_writes():
     with Cluster(3, *PATIENT) as cluster:
-        a, _, c = clients_of(cluster)
+        _, b, c = clients_of(cluster)  # the sequencer would first hand over, until the stalled peer counts as down
         with stalled(cluster.nodes[2]):
-            write(a, 5000, 2000)
-            begin_to_stop(cluster.nodes[0], "waiting for 1 nodes")
-            cluster.nodes[1].kill()
-        assert cluster.nodes[0].process.wait(60) == 0
+            write(b, 5000, 2000)
+            begin_to_stop(cluster.nodes[1], "waiting for 1 nodes")
+            cluster.nodes[0].kill()
+        assert cluster.nodes[1].process.wait(60) == 0
         assert c.dbsize() == 5000
 
 
