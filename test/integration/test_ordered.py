@@ -345,6 +345,16 @@ def test_a_node_that_stops_loses_no_job_of_its_blocked_clients():
         assert sorted(ran + list(map(int, clients[0].lrange("jobs", 0, -1)))) == list(range(1, pushed + 1))
 
 
+def test_a_job_is_not_lost_to_a_worker_that_has_just_left():
+    with distant("ab", delay_s=0.1) as (cluster, (home, far)):
+        for pop in ("BRPOP", "BLPOP"):
+            with socket.create_connection(("127.0.0.1", cluster.ports[1])) as worker:
+                worker.sendall(f"{pop} {pop} 0\r\n".encode())
+                until(lambda: home.info()["blocked_clients"] == 1)
+            home.lpush(pop, "first", "second")
+            until(lambda: home.info()["blocked_clients"] == 0 and home.lrange(pop, 0, -1) == far.lrange(pop, 0, -1) == ["second", "first"])
+
+
 def test_a_sequencer_that_leaves_hands_over_first():
     with distant("aaa") as (_, clients), counting(clients[1:], "count"):
         assert clients[0].execute_command("ANNEAL", "LEAVE") == "OK"

@@ -50,6 +50,7 @@ def state(port):
 def test_lists_are_printed():
     sections = re.findall(r"\n\n([A-Z][a-z -]+)\n\s*--([\w-]+)", printed("-h"))
     assert sections == [("Common options", "port"), ("Clients", "port"), ("Memory", "maxmemory"), ("Sessions", "final-deletes"),
+                        ("Ordered commands", "local-keys"),
                         ("Caches", "cache-keys"), ("Scripts", "busy-reply-threshold"), ("Security", "requirepass"), ("Cluster", "join"),
                         ("Replication", "gossip-batch-us"), ("Leaves", "upstream"), ("Groups", "group"), ("Decided keys", "decided-keys"),
                         ("Files", "dir"), ("Write-ahead log", "appendonly"), ("Object store", "object-store"),
