@@ -212,6 +212,7 @@ struct command {
     enum split split;
     enum in_forwarded in_forwarded;
     enum on_leaf on_leaf;
+    const char *undone_by; /* the push that returns the item of a blocking pop whose client has left (detached.h) */
     enum command_order (*order_of)(struct call *call); /* the arity is right, and nothing is locked */
     enum command_order order : 8;
     bool watches; /* WATCH */

@@ -13,7 +13,7 @@
 static const char *undoing_push(const struct session *s) {
     const struct session_routing *f = s->routing;
     if (!routing_has_pending(s) || !f->home || !f->blocks || f->count != 1 || !f->first->is_reported || s->wait.argc) return NULL;
-    return !strcmp(f->first->command->name, "blpop") ? "lpush" : !strcmp(f->first->command->name, "brpop") ? "rpush" : NULL;
+    return f->first->command->undone_by;
 }
 
 static void push_back(struct session *s, const char *push, struct bytes reply) {
