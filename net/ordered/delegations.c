@@ -262,7 +262,8 @@ bool delegations_need_round(struct ordering *o) {
     const struct delegations *d = &o->delegations;
     for (const struct delegated_region *r = d->regions + 1; r <= d->regions + d->region_count; r++) {
         const struct ordering_peer *p = election_peer(o, r->delegate);
-        if (r->granted && (!p || (p->has_answered && (p->stream != r->stream || p->said.tier <= TIER_STOPPING)))) return true;
+        bool is_back = p && (p->has_answered || (p->stream && p->said.reaches == o->self.node && p->heard_us > p->opened_us));
+        if (r->granted && (!p || (is_back && (p->stream != r->stream || p->said.tier <= TIER_STOPPING)))) return true;
     }
     return false;
 }

@@ -173,6 +173,7 @@ static void run_here(struct ordering *o, struct call *call, const struct ordered
     struct home_wait *waited = s->wait.reason ? wait_state(s, &HOME) : NULL;
     size_t before = call->out->len;
     if (waited) waited->since_us = 0;
+    s->has_ordered = true;
     s->has_claimed_keys = keys->count || keys->stays;
     gate_run(call);
     s->has_claimed_keys = false;
