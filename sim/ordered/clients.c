@@ -108,10 +108,11 @@ uint64_t episode_number(struct bytes reply) {
     return episode_numbers(reply, numbers) ? numbers[0] : 0;
 }
 
-/* A blocking command may begin its wait anew at another home. */
 static void check_patience(struct episode *e, const struct episode_client *c, const struct question *q) {
-    int64_t waited_us = episode_now(e) - q->sent_us;
-    if (waited_us <= episode_resume_us(e) + 2 * q->blocks_us || episode_is_down(e, c->node, q->sent_us, episode_now(e))) return;
+    int64_t waited_us = episode_now(e) - q->sent_us, late_us = waited_us - episode_resume_us(e) - q->blocks_us;
+    if (late_us <= 0 || episode_is_down(e, c->node, q->sent_us, episode_now(e))) return;
+    int64_t rounds = e->fault == FAULT_ROLLING_RESTART ? 2 * e->trial->nodes : e->begin_us != NEVER_US ? 2 : 0;
+    if (excuse(EXCUSE_ORDERED_TIMEOUT_RESTARTS, late_us <= rounds * q->blocks_us)) return;
     if (excuse(EXCUSE_GROUP_REFUSAL, episode_has_groups(e) && e->side)) return;
     trial_fail(e->trial, "with %s, a client of n%u has waited %lld us for %s with K{%u}", episode_fault_name(e), c->node,
                (long long)waited_us, q->words, q->key_number);

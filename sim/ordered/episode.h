@@ -95,6 +95,7 @@ struct episode_client {
 
 struct episode_node {
     struct episode_client clients[CLIENTS_PER_NODE];
+    struct shared_key *last_key;
     int64_t down_us, back_us; /* its stop, crash or freeze in this episode */
     bool takes_no_clients;
 };

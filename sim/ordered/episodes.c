@@ -26,7 +26,10 @@ void episode_pass(struct episode *e, int64_t for_us) {
 static void begin(struct episode *e) {
     e->begin_us = e->end_us = NEVER_US;
     e->key_count = e->side = 0;
-    for (uint32_t i = 0; i < e->trial->nodes; i++) e->nodes[i].down_us = e->nodes[i].back_us = NEVER_US;
+    for (uint32_t i = 0; i < e->trial->nodes; i++) {
+        e->nodes[i].down_us = e->nodes[i].back_us = NEVER_US;
+        e->nodes[i].last_key = NULL;
+    }
     shared_keys_replace(e);
     episode_draw_fault(e);
 }

@@ -1,4 +1,6 @@
-/* The fault of an episode, and the commands that it may disturb. Most faults hit a sequencer. The others may hit a delegate. */
+/* The fault of an episode, and the commands that it may disturb. Half of the faults hit a sequencer, and the others a delegate if there is one. */
+#include <stdio.h>
+
 #include "gossip/services/before_stop.h"
 #include "net/clients/ready.h"
 #include "net/node/mesh.h"
@@ -252,11 +254,18 @@ void episode_draw_fault(struct episode *e) {
     if (!is_possible(e, e->fault)) e->fault = FAULT_NONE;
 }
 
+static bool is_delegate_of_last_key(struct episode *e, uint32_t node) {
+    char name[NAME_BYTES];
+    if (!e->nodes[node].last_key || is_sequencer(e, node)) return false;
+    snprintf(name, sizeof name, "K{%u}", e->nodes[node].last_key->number);
+    return ordering_home(&e->trial->servers[node].host, 0, bytes_str(name)) == world_node_id(e->trial->world, node);
+}
+
 static uint32_t draw_victim(struct episode *e) {
     uint32_t first = episode_draw(e, e->trial->nodes);
-    if (!episode_draw(e, 3)) return first;
+    bool (*is_wanted)(struct episode *, uint32_t) = episode_draw(e, 2) ? is_sequencer : is_delegate_of_last_key;
     for (uint32_t i = 0; i < e->trial->nodes; i++)
-        if (is_sequencer(e, (first + i) % e->trial->nodes)) return (first + i) % e->trial->nodes;
+        if (is_wanted(e, (first + i) % e->trial->nodes)) return (first + i) % e->trial->nodes;
     return first;
 }
 

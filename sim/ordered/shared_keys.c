@@ -8,6 +8,7 @@
 #include "sim/ordered/episode.h"
 
 #define OPS_IN_USE 36U
+#define OPS_IN_LATE_USE 50U
 #define OPEN_MAX 6U    /* operations without a reply double the search */
 #define UNKNOWN_MAX 3U /* and so do those whose connection was closed */
 #define PIPELINE_MAX 3U
@@ -69,9 +70,9 @@ static unsigned count_of(const struct history *h, enum effect effect) {
     return count;
 }
 
-static bool is_used_up(const struct shared_key *k) {
+static bool is_used_up(const struct shared_key *k, unsigned most_ops) {
     unsigned unknown = (unsigned)__builtin_popcountll(history_with(&k->history, OUTCOME_UNKNOWN)) - k->open;
-    return k->history.count >= OPS_IN_USE || unknown > UNKNOWN_MAX || count_of(&k->history, EFFECT_PUSH) == ITEMS_MAX;
+    return k->history.count >= most_ops || unknown > UNKNOWN_MAX || count_of(&k->history, EFFECT_PUSH) == ITEMS_MAX;
 }
 
 static struct shared_key *new_key(struct episode *e) {
@@ -88,9 +89,13 @@ static struct shared_key *new_key(struct episode *e) {
 
 void shared_keys_replace(struct episode *e) { memset(e->in_use, 0, sizeof e->in_use); }
 
+/* A node's last key may have been replaced long ago. After a freeze, the node may still take itself for its home. */
 static struct shared_key *draw_key(struct episode *e, const struct episode_client *c) {
+    struct shared_key *last = e->nodes[c->node].last_key;
+    unsigned percent = episode_is_down(e, c->node, episode_now(e), episode_now(e)) ? 70 : 10;
+    if (last && episode_draw(e, 100) < percent && !is_used_up(last, OPS_IN_LATE_USE) && last->open < OPEN_MAX) return last;
     struct shared_key **k = &e->in_use[episode_draw(e, KEYS_IN_USE)];
-    if (!*k || is_used_up(*k)) *k = new_key(e);
+    if (!*k || is_used_up(*k, OPS_IN_USE)) *k = new_key(e);
     return *k && (*k)->users >> c->node & 1 && (*k)->open < OPEN_MAX ? *k : NULL;
 }
 
@@ -251,6 +256,7 @@ void shared_keys_use(struct episode *e, struct episode_client *c) {
     for (unsigned tries = 0; tries < 2 * KEYS_IN_USE && c->count < wanted; tries++) {
         struct shared_key *k = draw_key(e, c);
         if (!k) continue;
+        e->nodes[c->node].last_key = k;
         const struct form *form = draw_form(e, k);
         bool is_alone = form->blocks_us || form->flags & (WATCHES | ACQUIRES);
         if (is_alone && c->count) return;

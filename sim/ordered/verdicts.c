@@ -2,8 +2,9 @@
  *
  * A history that is not linearizable gets a second chance for what the promise leaves out:
  *
- * - A node that crashes or freezes takes its last writes along. Their commands were answered to its own clients only, or to none. They
- *   are lost, or merge when the node is back. They must not replace the write of a command that began after the fault.
+ * - A node that crashes or freezes takes its last writes along. Their commands were answered to its own clients, to those of another
+ *   group, or to none. They are lost, or merge when the node is back. They must not replace the write of a command that began after the
+ *   fault.
  * - Both sides of a partition serve. No job is lost by that. */
 #include <stdio.h>
 
@@ -24,7 +25,8 @@ static void fail(struct episode *e, const struct shared_key *k, const char *what
 static bool may_be_undone(const struct episode *e, const struct operation *op) {
     if ((e->fault != FAULT_CRASH && e->fault != FAULT_FREEZE) || op->outcome == OUTCOME_NOT_RUN) return false;
     bool is_recent = op->begin_us <= e->begin_us && op->end_us >= e->begin_us - episode_trip_us(e);
-    return is_recent && (op->outcome == OUTCOME_UNKNOWN || op->node == e->victim);
+    bool has_no_copy = op->node == e->victim || !trial_is_in(e->trial, op->node, swarm_group(e->swarm, e->victim));
+    return is_recent && (op->outcome == OUTCOME_UNKNOWN || has_no_copy);
 }
 
 static uint64_t undoable_ops(const struct episode *e, const struct history *h) {

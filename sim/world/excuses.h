@@ -61,7 +61,8 @@
     X(GROUP_SYNCED_BEFORE_CRASH)                                                                                                           \
     X(GROUP_STAYS_FROZEN)                                                                                                                  \
     X(ORDERED_UNDONE)                                                                                                                      \
-    X(ORDERED_PARTITION)
+    X(ORDERED_PARTITION)                                                                                                                   \
+    X(ORDERED_TIMEOUT_RESTARTS)
 
 #define X(name) EXCUSE_##name,
 enum excuse { EXCUSE_NONE, EXCUSES(X) EXCUSE_COUNT };
