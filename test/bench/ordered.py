@@ -103,7 +103,7 @@ class Run:
                 stopping.set()
                 for user in users:
                     user.result()
-        if overloaded.result() and name in PHASES:
+        if self.is_judged and name in PHASES and overloaded.result():
             self.say(f'the machine was overloaded, so the counts of the phase {name} are not judged')
             self.overloaded.add(name)
         may_lose = not self.is_judged or name in self.overloaded or name not in ('calm', 'restart')
