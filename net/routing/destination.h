@@ -118,6 +118,7 @@ static inline void router_note_decided(struct router *r, unsigned database) {
     if (database < DATABASES_MAX && !atomic_load(&r->decided.in[database])) atomic_store(&r->decided.in[database], true);
 }
 static inline struct slot_map *host_slot_map(const struct host *h) { return h->router->slot_map; }
+uint32_t host_dependency_group(const struct host *h, unsigned group); /* its dependency_group; 0 without groups */
 static inline const struct rule *host_rule(const struct host *h) { return atomic_load_explicit(&h->router->rule, memory_order_acquire); }
 
 #endif

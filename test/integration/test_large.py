@@ -5,7 +5,7 @@ import threading
 import pytest
 import redis
 
-from servers import NO_DISK, Cluster, agree, connected, until
+from servers import LOCAL, NO_DISK, Cluster, agree, connected, until
 
 MANY = 12000  # one step takes up to 8,192 elements
 FILL = {"set": "redis.call('SADD', KEYS[1], ARGV[2] .. i)", "hash": "redis.call('HSET', KEYS[1], ARGV[2] .. i, i)",
@@ -208,7 +208,7 @@ def test_clients_see_all_or_nothing_of_a_large_shard_that_catches_up():
 @pytest.mark.parametrize("policy", ["everysec", "always"])
 def test_writes_during_a_catch_up_survive_a_crash(policy):
     fill = "for i = 1, ARGV[1] do redis.call('SET', '{t}' .. i, ARGV[2]) end"
-    with Cluster(2, "--appendonly", "yes", "--appendfsync", policy, "--gossip-log-bytes", "1mb") as cluster:
+    with Cluster(2, *LOCAL, "--appendonly", "yes", "--appendfsync", policy, "--gossip-log-bytes", "1mb") as cluster:
         sender, asker = cs = connect(cluster)
         sender.eval(fill, 1, "{t}", 2 * MANY, "old")
         agree(cs)

@@ -10,7 +10,8 @@ import redis
 import leaves
 from groups import grouped, key_in
 from leaves import Leaf, Wire, connect
-from servers import NO_DISK, PATIENCE, agree, connected, until
+from servers import LOCAL, NO_DISK, PATIENCE, agree, connected, until
+from test_ordered import await_sequencer
 
 pytestmark = pytest.mark.long
 BEHIND = "lacks writes that this leaf has seen"
@@ -19,7 +20,8 @@ LONG_WAIT = "--leaf-missing-writes-ms", "0"
 
 
 def members(count, *options):
-    return leaves.members(count, *LONG_WAIT, *options)
+    """Most tests cut a member off, and do not wait until each side has its own sequencer."""
+    return leaves.members(count, *LONG_WAIT, *LOCAL, *options)
 
 
 def gossip(client, how):
@@ -97,6 +99,39 @@ def test_only_keys_with_missing_writes_are_refused_over_several_upstreams():
         agree(cluster.clients)
         assert c.mget("{t}written", "{t}read", "{t}session", "{t}replaced") == [b"new", b"new", None, b"newer"]
         assert c.incr("{t}count") == 2 and leaf.info()["upstream_lost_writes"] == 0
+
+
+@contextlib.contextmanager
+def moved_behind_other_sequencer():
+    """A leaf has taken a lock and a code through the second of four members. It then moves to the fourth, which lacks that, as does its
+    sequencer."""
+    with leaves.members(4, *LONG_WAIT) as cluster, contextlib.ExitStack() as stack:
+        leaf, move = stack.enter_context(moving(cluster.ports[1]))
+        near, far = cluster.clients[:2], cluster.clients[2:]
+        until(lambda: await_sequencer(cluster.clients) == 0)
+        near[0].set("code", "123")
+        agree(cluster.clients)
+        for client in far:
+            gossip(client, "PAUSE")
+        assert leaf.client.set("lock", "mine", nx=True) and leaf.client.getdel("code") == b"123"
+        for client in near:
+            gossip(client, "PAUSE")
+        for client in far:
+            gossip(client, "RESUME")
+        move(cluster.ports[3 - await_sequencer(far)])
+        yield leaf.client
+
+
+def test_ordered_commands_keep_a_leaf_from_going_back():
+    with moved_behind_other_sequencer() as c:
+        assert outcome(c, "GET", "lock") == outcome(c, "SET", "lock", "again", "NX") == outcome(c, "EVAL", READ, 1, "lock") == BEHIND
+        assert c.get("code") is None and c.getdel("code") is None
+
+
+@pytest.mark.xfail(strict=True, reason="known defect: undeclared key behind a leaf")
+def test_an_undeclared_key_at_another_home_keeps_a_leaf_from_going_back():
+    with moved_behind_other_sequencer() as c:
+        assert outcome(c, "EVAL", READ, 0, "lock") == BEHIND
 
 
 @pytest.mark.parametrize("may_write", [True, False])

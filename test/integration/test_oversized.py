@@ -5,7 +5,7 @@ import time
 import pytest
 import redis
 
-from servers import free_port, until
+from servers import LOCAL, free_port, until
 from test_ssd import MB, ask, nodes, number, pages, ssd, write
 
 SMALL = ["--maxmemory", str(4 * MB), "--maxmemory-policy", "allkeys-lru"]
@@ -88,7 +88,7 @@ def test_a_larger_peer_keeps_the_value():
 @pytest.mark.long
 @pytest.mark.parametrize("command", [WRITES[0], WRITES[6]], ids=["string", "list"])
 def test_an_idle_node_fetches_the_value_only_when_it_fits(command):
-    with nodes([], SMALL) as (_, _, small):
+    with nodes([], [*SMALL, *LOCAL]) as (_, _, small):
         assert ask(small, [command, ["WAIT", 1, 60000]])[1] == 1
         until(lambda: number(small, "evicted_values"))
         time.sleep(2)  # for two passes over the ghosts

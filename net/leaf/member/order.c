@@ -147,11 +147,12 @@ static void take(void *state, struct unpacker *frame) {
 
 /* ------------------------------------------------------------------- rounds */
 
-/* This node has no vectors of other groups. It trusts that a node which has been up for a round has passed its writes on. */
-static void list_sources(const struct node *node, struct dependency *stable) {
-    if (!node->mesh) return;
+/* This node has no vectors of other groups. It trusts that a node which has been up for a round has passed its writes on. The homes of ordered
+ * commands are sources, too. */
+static void list_sources(const struct host *h, struct dependency *stable) {
+    if (!h->node->mesh && !atomic_load(&h->router->orders)) return;
     struct member_info *members = NULL;
-    size_t count = node_list_members(node->mesh, &members);
+    size_t count = node_list_members(h->node->mesh ? h->node->mesh : h->node, &members);
     for (size_t i = 0; i < count; i++)
         if (members[i].status <= MEMBER_UP) dependency_raise(stable, (struct named_dot){members[i].id, 1});
     mem_free(members);
@@ -164,7 +165,7 @@ static void begin_round(struct shared *all, int64_t now_us) {
 
 static void end_round(struct shared *all) {
     struct dependency stable = {.kind = DEPENDS_STABLE};
-    list_sources(all->host->node, &stable);
+    list_sources(all->host, &stable);
     for (struct fifo_link *link = all->orders.first; link; link = link->behind) {
         struct order *o = link->item;
         uint64_t sent = dependencies_size(o->dependencies).sent;
@@ -221,7 +222,7 @@ static void *attach(void *shared, struct leaf *leaf) {
     struct shared *all = shared;
     const struct host *h = all->host;
     struct order *o = mem_alloc(sizeof *o);
-    uint32_t group = host_slot_map(h) ? dependency_group(host_slot_map(h)->names[GROUP_OWN].text) : 0;
+    uint32_t group = host_dependency_group(h, GROUP_OWN);
     *o = (struct order){all, leaf, .self = gossip_self(h->node->gossip)};
     o->dependencies = dependencies_new(&(struct dependencies_config){h->run_id[0], group, .self = replicas_find(h->node->replicas, o->self),
                                                                      .send = send_items, .arg = leaf, .options = h->config});

@@ -11,14 +11,18 @@ static void add_needs(struct call *call, struct forward_options *kind, struct at
     if (call->command->brings) call->command->brings(call, attached);
 }
 
+uint32_t host_dependency_group(const struct host *h, unsigned group) {
+    return host_slot_map(h) ? dependency_group(host_slot_map(h)->names[group].text) : 0;
+}
+
 static void put_dependencies(struct session *s, const struct command *c, const struct bytes *argv, size_t argc) {
     struct call call = {s->host->node, c, argv, argc, .session = s, .database = (uint8_t)session_database(s)};
     struct session_routing *f = s->routing;
     struct buf items = {0};
     unsigned group = 0;
     while (f->senders[group] != f->last->sender) group++;
-    if (group == DESTINATION_LEADER || destination_is_home(group)) return;
-    monotonic_pack(&call, dependency_group(host_slot_map(s->host)->names[group].text), &items);
+    if (group == DESTINATION_LEADER) return;
+    monotonic_pack(&call, host_dependency_group(s->host, destination_is_home(group) ? GROUP_OWN : group), &items);
     forward_put(s, 0, NULL, 0);
     pack_text(&f->last->bytes, buf_bytes(&items));
     f->bytes += items.len;

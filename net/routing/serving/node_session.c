@@ -79,7 +79,7 @@ static void add_dependencies(struct session *s, struct bytes items) {
     const struct host *h = s->host;
     if (!s->dependencies) {
         s->dependencies = dependencies_new(&(struct dependencies_config){.seed = h->run_id[0],
-                                                                         .group = dependency_group(host_slot_map(h)->names[GROUP_OWN].text),
+                                                                         .group = host_dependency_group(h, GROUP_OWN),
                                                                          .source = dependency_source(gossip_self(node_wide(h->node))),
                                                                          .options = h->config});
         dependencies_begin_wait(s->dependencies, node_now(h->node).mono_us);
@@ -104,7 +104,7 @@ static void drop_copies(struct node_session *v) {
 static void put_dependencies(struct node_session *v, bool is_relayed) {
     struct buf items = {0};
     dependencies_end_request(v->base.client->dependencies, &items);
-    if (is_relayed) downstream_copies_note_relayed(&v->served->stale, buf_bytes(&items));
+    if (is_relayed && host_slot_map(v->base.client->host)) downstream_copies_note_relayed(&v->served->stale, buf_bytes(&items));
     report_dependencies(&v->request->report, buf_bytes(&items));
     buf_fini(&items);
 }
@@ -182,7 +182,7 @@ static bool run_command(struct node_session *v, struct node_request *r, struct n
     struct session *s = v->base.client;
     v->base.out.len = 0;
     report_clear(&v->request->report); /* the client's node has shown MULTI itself */
-    if (!node_command_take(&r->commands, c) || (c->has_dependencies && !host_slot_map(s->host))) {
+    if (!node_command_take(&r->commands, c) || (c->has_dependencies && s->host->front)) {
         resp_error(&v->base.out, "ERR the node that has the keys cannot read this command");
         return false;
     }
