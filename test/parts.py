@@ -47,7 +47,8 @@ def sanitizer_build(sanitizer, *more):
 
 
 def sanitizer_run(sanitizer):
-    some = files("threads", "transactions", "pubsub", "wait", "revoke", "failing_log", "kept_clusters", "decided", "ssd_lifetimes")
+    some = files("threads", "transactions", "pubsub", "wait", "revoke", "failing_log", "kept_clusters", "decided", "ssd_lifetimes",
+                 "ordered")
     return (f"{sanitizer} sanitizer, integration",
             f"SAN={sanitizer} BUILD=build/gate-{sanitizer} {PYTEST} -n {CORES + 1} -m 'not long and not s3 and {IN_GATE}' {some}")
 
