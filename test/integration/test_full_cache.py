@@ -561,7 +561,7 @@ def test_a_write_waits_longer_for_a_value_than_a_read(pair):
 
 def test_nothing_waits_for_a_value_if_reads_do_not(pair):
     pair.small.config_set("evicted-reads-ms", 0)
-    with try_again():
+    with all_keys_local(pair.small), try_again():
         pair.small.append("text", "+")
 
 

@@ -4,7 +4,7 @@ import time
 import pytest
 import redis
 
-from servers import until
+from servers import all_keys_local, until
 from test_full_cache import LARGE, MB, Cache, Pair, agree, evict_all, store_pages, try_again
 
 FLUSH = """local cursor, count = '0', 0
@@ -38,7 +38,8 @@ def test_only_the_first_page_needs_the_peer(pair, digit, how):
     store_pages(pair.large, range(5000), size=100)
     pair.evict()
     pattern, other_connection = f"page:{digit}*", pair.cache.client(1, pair.db)
-    cursor, names = PAGES[how](pair.small, 0, pattern)
+    with all_keys_local(pair.small):
+        cursor, names = PAGES[how](pair.small, 0, pattern)
     assert int(cursor)
     with pair.cut():
         while int(cursor):
