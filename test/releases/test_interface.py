@@ -13,6 +13,7 @@ from servers import ROOT, SERVER, agree, connected, free_port, until
 from stores import on_directory
 
 ROUTES = ["/", "/page.css", "/page.js", "/state.json", "/history.json", "/metrics", "/healthz", "/readyz"]
+REMOVED = re.compile("doctor_merged_(locks|queues)")  # the changelog has the upgrade step
 
 
 def printed(*command):
@@ -99,7 +100,7 @@ def is_shown(name):
 
 
 def check(then, now):
-    then = {kind: set(filter(is_shown, names)) for kind, names in then.items()}
+    then = {kind: {name for name in names if is_shown(name) and not REMOVED.search(str(name))} for kind, names in then.items()}
     assert all(then.values())
     assert {kind: names - now[kind] for kind, names in then.items() if names - now[kind]} == {}
 
