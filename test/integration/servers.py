@@ -253,13 +253,19 @@ class Cluster:
                                  "--dir", directory], port, directory)
 
     def await_peers(self):
-        """Until each node has met all others, so that a test may stop one or cut it off."""
+        """Until each node has met all others and has a sequencer, so that a test may stop one or cut it off."""
         def peers_met(node):
             return len(set(re.findall(r"member (\w{16}) .*is up", node.output())))
+
+        def follows(node):
+            return re.findall(r"the sequencer is (node|this)", node.output())[-1:] == ["node"]
 
         options = self.options + [word for own in self.own.values() for word in own]
         if not PEERS_UNSEEN.intersection(options):
             until(lambda: all(peers_met(node) >= len(self.nodes) - 1 for node in self.nodes))
+            groups = {name for option, name in zip(options, options[1:]) if option == "--group"}
+            ordering = [node for node in self.nodes if SERVER in node.process.args]
+            until(lambda: sum(map(follows, ordering)) >= len(ordering) - max(1, len(groups)))
 
     def set_clock(self, i, seconds):
         """Of a node that runs, if it was started with a clock that may be wrong; else from its next start on."""

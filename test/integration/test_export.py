@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 import redis
-from servers import NEWER, ROOT, SERVER, Cluster, Server, agree, connected, free_port, until
+from servers import LOCAL, NEWER, ROOT, SERVER, Cluster, Server, agree, connected, free_port, until
 
 INSPECT = os.path.join(os.path.dirname(SERVER), "anneal-inspect")
 LIBRARY = "#!lua name=greetings\nredis.register_function('hello', function() return 'hello' end)"
@@ -330,7 +330,7 @@ def test_an_export_that_is_ended_closes_without_its_mark(lone, ending):
 
 
 def test_an_entry_that_came_late_is_still_to_be_delivered():
-    with Cluster(2) as cluster:
+    with Cluster(2, *LOCAL) as cluster:
         a, b = (redis.Redis("127.0.0.1", port=port) for port in cluster.ports)
         connected([a, b])
         a.execute_command("DEBUG", "GOSSIP", "PAUSE")
