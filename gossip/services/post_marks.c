@@ -29,15 +29,19 @@ static void note_marked(struct gossip *g) {
     g->services->posts.marked_point = gossip_point(g);
 }
 
-/* After skipped marks, the batch names itself, so that all receivers wait for the token. */
-void post_marks_begin_batch(struct gossip *g, struct wire_writer *w) {
+/* If the batch names itself, all receivers wait for the token. */
+static void write_last_marks(struct gossip *g, struct wire_writer *w, bool names_itself) {
     struct buf text = {0};
-    if (atomic_exchange(&g->services->posts.has_skipped_marks, false)) note_marked(g);
+    if (names_itself) note_marked(g);
     if (!g->services->posts.marked_batch) return;
     pack_number(&text, g->services->posts.marked_batch);
     pack_number(&text, g->services->posts.marked_point);
     posted_item_write(w, &(struct posted_item){POSTED_LAST_MARKS, .text = buf_bytes(&text)});
     buf_fini(&text);
+}
+
+void post_marks_begin_batch(struct gossip *g, struct wire_writer *w) {
+    write_last_marks(g, w, atomic_exchange(&g->services->posts.has_skipped_marks, false));
 }
 
 static bool put_mark(struct gossip *g, uint32_t shard, struct buf *out) {
@@ -55,6 +59,7 @@ static bool put_mark(struct gossip *g, uint32_t shard, struct buf *out) {
 bool post_marks_write(struct gossip *g, struct wire_writer *w, struct bytes shards) {
     struct buf text = {0};
     bool is_whole = true;
+    if (!shards.len) return write_last_marks(g, w, true), true;
     for (struct unpacker u = {shards, false}; is_whole && unpack_more(&u);) is_whole = put_mark(g, (uint32_t)unpack_number(&u), &text);
     if (is_whole) posted_item_write(w, &(struct posted_item){POSTED_MARKS, .text = buf_bytes(&text)});
     if (is_whole) note_marked(g);

@@ -4,7 +4,8 @@
  *
  *   MARKS      := (shard counter)*   later items wait until the receiver has applied `counter` writes of the sender
  *   LAST_MARKS := batch point        begins a batch, and names the last one that had MARKS. A receiver that has missed that batch
- *                                    waits for the token of this point instead (tokens.c)
+ *                                    waits for the token of this point instead (tokens.c). It names its own batch in place of MARKS
+ *                                    if another node has made the client's writes
  *
  * Deltas usually arrive first, so nothing waits and no node is asked. All functions need the lock of gossip. */
 #ifndef ANNEAL_GOSSIP_SERVICES_POST_MARKS_H

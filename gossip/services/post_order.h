@@ -22,7 +22,8 @@ void gossip_filter_posts(struct gossip *g, const struct post_filter *filter); /*
 bool gossip_may_reach(struct gossip *g, const struct gossip_token *token);
 
 /* Any thread may call the functions below, with any locks held. */
-/* Peers hold later messages until they have this node's writes to these shards, which are packed numbers. False: the queue is full. */
+/* Peers hold later messages until they have this node's writes to these shards, which are packed numbers. With no shards, they wait
+ * for all writes that this node has applied, which costs them a round trip. False: the queue is full. */
 bool gossip_post_marks(struct gossip *g, struct bytes shards);
 void gossip_post_tokens(struct gossip *g, struct bytes tokens); /* tokens travel in order with the messages */
 uint64_t gossip_point(const struct gossip *g);                  /* the point that gossip_token would give */

@@ -5,6 +5,7 @@
 #include "gossip/services/post_order.h"
 #include "net/clients/session.h"
 #include "net/groups/message_order.h"
+#include "net/routing/forwarding/forward.h"
 
 struct sent_messages {
     struct host *host;
@@ -50,7 +51,8 @@ void sent_messages_add(struct sent_messages *m, const struct post *post) {
 }
 
 void sent_messages_end_command(struct sent_messages *m, const struct session *s) {
-    if (s->unsettled.writes && !atomic_load(&m->has_own_writes)) atomic_store(&m->has_own_writes, true);
+    bool has_written = s->unsettled.writes || (s->routing && s->routing->wrote_at_home);
+    if (has_written && !atomic_load(&m->has_own_writes)) atomic_store(&m->has_own_writes, true);
 }
 
 void sent_messages_note_write(struct sent_messages *m, const struct group_id *group, const struct gossip_token *token) {

@@ -263,7 +263,7 @@ class Cluster:
         options = self.options + [word for own in self.own.values() for word in own]
         if not PEERS_UNSEEN.intersection(options):
             until(lambda: all(peers_met(node) >= len(self.nodes) - 1 for node in self.nodes))
-            groups = {name for option, name in zip(options, options[1:]) if option == "--group"}
+            groups = {name for option, name in zip(options, options[1:]) if option == "--group" or name == "only"}  # `voter only` is in none
             ordering = [node for node in self.nodes if SERVER in node.process.args]
             until(lambda: sum(map(follows, ordering)) >= len(ordering) - max(1, len(groups)))
 

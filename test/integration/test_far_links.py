@@ -152,3 +152,17 @@ def test_a_script_is_not_left_half_done_by_an_undeclared_value_beyond_a_partitio
         regions.set_links(cut_off="b")
         distant.ask("EVAL", "redis.call('INCR', KEYS[1]) redis.call('GET', 'film') redis.call('INCR', KEYS[2])", 2, "begun", "ended")
         assert distant.ask("GET", "begun") == distant.ask("GET", "ended")
+
+
+def test_a_message_follows_the_write_that_a_third_node_has_ordered():
+    script = "redis.call('RPUSH', KEYS[1], 'job') redis.call('PUBLISH', 'news', 'queued')"
+    with make_regions("aaa") as regions:
+        home, writer, reader = start_all(regions)
+        until(lambda: len({c.info("ordered")["ordered_sequencer"] for c in (home, writer, reader)}) == 1)
+        regions.network.set_rules({(0, 2): far.Rule(False, 0, 0.3)})
+        subscriber = regions.connect(2)
+        subscriber.ask("SUBSCRIBE", "news")
+        for n, commands in enumerate(([["EVAL", script, 1, "jobs"]], [["RPUSH", "jobs", "job"], ["PUBLISH", "news", "queued"]]), 1):
+            writer.ask_all(commands)
+            assert subscriber.read()[0] == b"message" and reader.ask("LLEN", "jobs") == n
+        assert int(writer.info("ordered")["ordered_commands_forwarded"]) >= 2

@@ -144,7 +144,7 @@ def test_a_delete_that_is_forwarded_to_another_group():
 
 
 def test_memcached_deletes_and_adds():
-    with members(2, memcached=True) as cluster:
+    with members(2, *LOCAL, memcached=True) as cluster:
         home, far = (Memcached(("127.0.0.1", port), default_noreply=False) for port in cluster.memcached)
         connected(cluster.clients)
         gossip(cluster.clients[1], "PAUSE")

@@ -11,7 +11,7 @@ import leaves
 from groups import grouped, key_in
 from leaves import Leaf, Wire, connect
 from servers import LOCAL, NO_DISK, PATIENCE, agree, connected, until
-from test_ordered import await_sequencer
+from test_ordered import await_sequencer, sequencer
 
 pytestmark = pytest.mark.long
 BEHIND = "lacks writes that this leaf has seen"
@@ -118,6 +118,7 @@ def moved_behind_other_sequencer():
             gossip(client, "PAUSE")
         for client in far:
             gossip(client, "RESUME")
+        until(lambda: sequencer(near[0]) not in map(sequencer, far))
         move(cluster.ports[3 - await_sequencer(far)])
         yield leaf.client
 

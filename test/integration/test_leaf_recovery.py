@@ -3,7 +3,7 @@ import pytest
 
 from groups import grouped, key_in
 from leaves import connect, members
-from servers import agree, until
+from servers import LOCAL, agree, until
 from test_leaf_order import BEHIND, gossip, isolate_first, moving, outcome
 
 pytestmark = pytest.mark.long
@@ -11,7 +11,7 @@ SHORT_WAIT = "--leaf-missing-writes-ms", "100"
 
 
 def test_a_busy_leaf_goes_on_in_a_minority_and_late_writes_merge():
-    with members(2, *SHORT_WAIT) as cluster, moving(cluster.ports[0]) as (leaf, move):
+    with members(2, *LOCAL, *SHORT_WAIT) as cluster, moving(cluster.ports[0]) as (leaf, move):
         (a, b), c = cluster.clients, leaf.client
         a.mset(dict.fromkeys(("logout", "revoked", "again", "page", "deleted", "extended", "log"), "old"))
         a.pipeline().incr("count").hset("hash", "old", 1).expire("extended", 600).execute_command("SET tagged old TAG t").execute()
@@ -64,7 +64,7 @@ def test_a_leaf_goes_on_without_a_node_of_another_group():
 
 
 def test_an_operator_can_end_the_long_wait():
-    with members(2, "--leaf-missing-writes-ms", "0") as cluster, moving(cluster.ports[0]) as (leaf, move):
+    with members(2, *LOCAL, "--leaf-missing-writes-ms", "0") as cluster, moving(cluster.ports[0]) as (leaf, move):
         isolate_first(cluster)
         leaf.client.incr("count"), leaf.client.rpush("jobs", "lost")
         cluster.nodes[0].kill()

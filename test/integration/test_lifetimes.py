@@ -8,7 +8,7 @@ import pytest
 import redis
 
 from differential import Connection
-from servers import NO_DISK, Cluster, agree, connected, freeze, until
+from servers import LOCAL, NO_DISK, Cluster, agree, connected, freeze, until
 
 VALUE = b"x" * 200
 HOUR = 3600
@@ -96,7 +96,7 @@ def prolong(cluster, i):
 @pytest.mark.parametrize("cut, writer, prolongs", [(cut_off, 2, 0), (frozen, 2, 0), (cut_off, 0, 2)], ids=["cut off", "frozen", "minority"])
 def test_prolonged_sessions_stay_whole(cut, writer, prolongs):
     strings = ["touch", "getex", "persist", "script"]
-    with nodes(3, memcached=True) as cluster:
+    with nodes(3, *LOCAL, memcached=True) as cluster:
         clients = cluster.clients
         for ms in lifetimes(clients):
             for key in [*TYPES, *strings, "left"]:

@@ -137,6 +137,7 @@ struct forwarded *forward_add(struct session *s, const struct forward_options *k
         f->home = kind->destination;
         ordered_destination.begin_batch(s);
     }
+    f->wrote_at_home |= kind->writes && destination_is_home(kind->destination);
     f->count++;
     f->kinds |= kind->destination == DESTINATION_LEADER ? KEYS_DECIDED : KEYS_MERGED;
     f->blocks |= kind->blocks;
@@ -300,6 +301,7 @@ static void end_batch(struct session *s) {
     f->start.command = NULL;
     if (f->home) ordered_destination.end_batch(s);
     f->home = 0;
+    message_queue_end_batch(s);
     if (f->holds_messages) outbox_pause(s->outbox, false);
     f->count = f->bytes = 0;
     f->kinds = KEYS_NONE;

@@ -55,6 +55,7 @@ struct session_routing {
     struct buf *slow_commands;         /* see routing_slow_commands */
     struct spool *export;              /* of a remote session: the decided keys that SYNC has yet to fetch */
     struct renamed_keys *renamed;      /* of a remote session (rename_steps.h); may be NULL */
+    bool wrote_at_home;                /* since its last message (message_queue.h) */
     bool has_queued_message;           /* of its present command (message_queue.h) */
     struct fifo_link detached;
     const struct rule *watched_rule; /* at the first forwarded WATCH of the transaction; may be NULL */

@@ -22,8 +22,22 @@ struct message_queue {
     uint64_t bytes, counted;
 };
 
+/* This node has the home's writes before it has the replies, so its token covers them. An open batch may bring further ones. */
+static void mark_writes_at_home(struct session *s) {
+    if (host_slot_map(s->host))
+        slots_destination.end_command(s);
+    else if (!gossip_post_marks(s->host->node->gossip, (struct bytes){0}))
+        return;
+    s->routing->wrote_at_home = s->routing->home;
+}
+
+void message_queue_end_batch(struct session *s) {
+    if (s->routing->wrote_at_home && host_slot_map(s->host)) mark_writes_at_home(s);
+}
+
 void message_queue_mark_writes(struct session *s) {
     struct buf shards = {0};
+    if (s->routing && s->routing->wrote_at_home) mark_writes_at_home(s);
     for (uint32_t shard = 0; session_next_written(s, SINCE_MESSAGE, &shard); shard++) pack_number(&shards, shard);
     if (!shards.len) return;
     if (gossip_post_marks(s->host->node->gossip, buf_bytes(&shards))) session_forget_written(s, SINCE_MESSAGE);

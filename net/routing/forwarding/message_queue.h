@@ -16,5 +16,6 @@ void message_queue_tick(struct message_queue *m); /* no lock may be held */
 void message_queue_release(struct session *s);    /* its command has ended */
 /* Later messages of this node wait for the client's writes so far. No other thread may run a command of this client. */
 void message_queue_mark_writes(struct session *s);
+void message_queue_end_batch(struct session *s); /* with groups, the messages of all clients wait for a write at a home */
 
 #endif
