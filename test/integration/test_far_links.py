@@ -164,5 +164,5 @@ def test_a_message_follows_the_write_that_a_third_node_has_ordered():
         subscriber.ask("SUBSCRIBE", "news")
         for n, commands in enumerate(([["EVAL", script, 1, "jobs"]], [["RPUSH", "jobs", "job"], ["PUBLISH", "news", "queued"]]), 1):
             writer.ask_all(commands)
-            assert subscriber.read()[0] == b"message" and reader.ask("LLEN", "jobs") == n
+            assert subscriber.reply()[0] == "message" and reader.ask("LLEN", "jobs") == n
         assert int(writer.info("ordered")["ordered_commands_forwarded"]) >= 2
