@@ -6,6 +6,7 @@
 #include "gossip/services/streams.h"
 #include "lattice/merging/merging.h"
 #include "net/node/node.h"
+#include "persist/disk/keeper.h"
 
 #define CAUGHT_UP_MS 1000 /* without a pull or a late write */
 #define STEP_BACK_MS_MAX 500
@@ -72,7 +73,9 @@ void last_invalidation_tick(struct node *node, bool serves, bool has_leaves) {
     limit_to_now(node, &c->invalidated_ms);
     limit_to_now(node, &c->behind_ms);
     last_invalidation_adopt(node);
-    last_invalidation_save(node);
+    if (!last_invalidation_save(node) || !node->logs) return;
+    enum status status = keeper_commit(node->keeper); /* the reply to the miss may leave next, and its thread finds nothing to save */
+    (void)status;
 }
 
 #define ANNOUNCEMENT_BYTES 8192U /* in each tick */

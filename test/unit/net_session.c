@@ -540,6 +540,22 @@ static void a_key_that_comes_later_is_found_in_a_pipeline_too(void **state) {
     close_place(p);
 }
 
+static void a_miss_of_a_cache_key_is_logged_although_a_tick_comes_before_its_reply(void **state) {
+    (void)state;
+    struct place_to_be *p = open_place("");
+    struct client c = connect(p);
+    int syncs = 0;
+    struct keeper *keeper = keep_nothing(p->node, &syncs);
+    says(&c, "CONFIG SET appendfsync always cache-keys c:\r\nGET c:k\r\n", "+OK\r\n$-1\r\n");
+    worker_expire(&p->worker);
+    assert_int_equal(worker_commit(&p->worker), STATUS_OK);
+    assert_int_equal(syncs, 1);
+    hang_up(&c);
+    node_keep(p->node, NULL, false);
+    keeper_free(keeper);
+    close_place(p);
+}
+
 static void appendfsync_holds_from_its_reply_on(void **state) {
     (void)state;
     struct place_to_be *p = open_place("");
@@ -598,6 +614,7 @@ int main(void) {
         cmocka_unit_test(waiting_clients_are_counted),
         cmocka_unit_test(too_long_replies_are_refused),
         cmocka_unit_test(a_key_that_comes_later_is_found_in_a_pipeline_too),
+        cmocka_unit_test(a_miss_of_a_cache_key_is_logged_although_a_tick_comes_before_its_reply),
         cmocka_unit_test(appendfsync_holds_from_its_reply_on),
     };
     return cmocka_run_group_tests(tests, NULL, NULL);
