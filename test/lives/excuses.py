@@ -10,7 +10,7 @@ NAMES = (
     'hot-key-evicted-in-burst', 'hot-key-evicted-in-partition', 'hot-key-evicted-at-random',
     # Requests, and what operators meet.
     'clusterdown',
-    'tryagain-while-moving', 'forwarded-request-unanswered', 'rename-misses-key',
+    'tryagain-while-moving', 'forwarded-request-unanswered', 'home-fails', 'rename-misses-key',
     'command-repeated', 'below-least-maxmemory',
     # Lives that skip a check, or get a gentler load.
     'gentler-with-groups', 'no-backup-of-far-values',

@@ -41,6 +41,7 @@ class Op:
     `lag_s` is how far the cluster's time was behind on that node. Nodes tell their clocks by messages, which are late on a slow machine.
     `leaf` is the process of a leaf that has got the request, whose upstream `start` was. If a copy may have answered, `upstreams` has all
     those within its leaf-stale-ms."""
+    is_ordered = False  # it may run on another node, the home of its keys
     has_moved = False  # the leaf has changed its upstream during this view
     waits_since = FOR_EVER  # for a refusal because of missing writes: when the leaf's bounded wait has begun
 
@@ -68,8 +69,9 @@ class Op:
 
     @property
     def ran_by(self):
-        """The latest moment at which it may have run. A request that was passed on to another group outlives its process."""
-        return next(t for t in (self.done, None if is_grouped(self.start) or self.leaf else self.start.ended, FOR_EVER) if t is not None)
+        """The latest moment at which it may have run. A request that was passed on to another node outlives its process."""
+        is_passed_on = is_grouped(self.start) or self.leaf or self.is_ordered
+        return next(t for t in (self.done, None if is_passed_on else self.start.ended, FOR_EVER) if t is not None)
 
     def __repr__(self):
         asked = ' '.join(str(word) for word in (self.kind, self.key, self.value) if word is not None)
@@ -190,7 +192,7 @@ class History:
 
     def excuse_for(self, op):
         """The excuse that the state of the cluster gives a request for an error, or for no reply. None if there is none."""
-        return None
+        return 'home-fails' if op.is_ordered and self.limits.may_lose_home(op) else None
 
     def knows(self, read, write):
         """Whether the process of a read had a write for certain, or should have had it."""

@@ -162,7 +162,7 @@ class Life:
         network = Loopback(machines, plan.seed) if loopback else make_network(machines, plan.seed)[0]
         self.cluster = Cluster(directory, network, [], plan.log_bytes, plan.shards, LIFETIME_S, plan.regions, tally)
         self.stalls, self.overloads = [], []
-        self.nodes, self.outages = self.cluster.nodes, []
+        self.nodes, self.outages, self.full_disks = self.cluster.nodes, [], []
         self.nodes += [Machine(self.cluster, i, log, first_program, plan.server_options(directory), self.outages, plan)
                        for i, log in enumerate(plan.logs)]
         os.makedirs(os.path.join(directory, 'store'))
@@ -392,7 +392,7 @@ class Life:
         maxmemory = {node.name: self.plan.limits[node.i] for node in self.nodes}
         limits = Limits(maxmemory, self.plan.maxmemory_policy, self.outages, self.stalls,
                         self.members().values(), self.plan.reads_wait_s, self.overloads,
-                        self.plan.bytes_before_ssd * self.plan.ssds_have_room)
+                        self.plan.bytes_before_ssd * self.plan.ssds_have_room, self.full_disks)
         voters = [node.name for node in self.nodes[:self.plan.voters]]
         history = History(list(self.ops), self.syncs, limits, voters, self.rule_changes)
         return GroupedHistory(history, self.cluster.starts(), self.members(), self.moves, self.forced_moves) if self.members() else history

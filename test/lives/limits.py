@@ -30,11 +30,13 @@ class Outage:
 class Limits:
     """`maxmemory` has the bytes of each node by its name, 0 for a large one.
 
-    `delays` has (began, ended) for each stall of the machine, and `overloads` for each overload of a link. `groups` has sets of names.
-    `before_ssd` is the maxmemory of nodes whose SSD has room for all, which count as large."""
+    `delays` has (began, ended) for each stall of the machine, `overloads` for each overload of a link, and `full_disks` for each full disk.
+    `groups` has sets of names. `before_ssd` is the maxmemory of nodes whose SSD has room for all, which count as large."""
 
-    def __init__(self, maxmemory=(), policy=None, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S, overloads=(), before_ssd=0):
+    def __init__(self, maxmemory=(), policy=None, outages=(), delays=(), groups=(), reads_wait_s=READS_WAIT_S, overloads=(), before_ssd=0,
+                 full_disks=()):
         self.maxmemory, self.policy, self.outages = dict(maxmemory), policy, list(outages)
+        self.full_disks = list(full_disks)
         self.small = {name for name, limit in self.maxmemory.items() if limit}
         self.large = set(self.maxmemory) - self.small
         self.delays, self.groups, self.reads_wait_s = [*delays, *overloads], list(groups) or [set(self.maxmemory)], reads_wait_s
@@ -58,6 +60,16 @@ class Limits:
         has_waited = op.done - op.sent >= WRITES_WAIT_S or bool(self)  # a node that evicts remembers a vain request
         is_down = any(o.how == 'kill' and o.overlaps(op.sent, op.done) for o in self.outages)  # no node waits for one that is down
         return (has_waited or (is_down and self.was_delayed(op.sent, op.done))) and self.is_disturbed(op)
+
+    def may_lose_home(self, op):
+        """Whether a failure explains that an ordered request has no reply, or an error of its home. A stop explains nothing."""
+        is_full = any(began <= op.over and op.sent <= ended for began, ended in self.full_disks)
+        if op.refused and 'MISCONF' in op.reply:
+            return is_full
+        if op.refused and not re.search('TRYAGAIN (the command must run at the home|the home of the key)', op.reply):
+            return False
+        has_failure = any(o.how in ('kill', 'wipe', 'damage', 'freeze', 'cut') and o.overlaps(op.sent, op.over) for o in self.outages)
+        return self.was_delayed(op.sent, op.over) or (not op.refused and (has_failure or is_full))
 
     def miss_excuse(self, read):
         """Why a plain read may find nothing although a large node has the value: that node was away, or too slow. Else None."""

@@ -76,7 +76,7 @@ class GroupedHistory(History):
 
     def excuse_for(self, op: Any) -> str | None:
         if not any(self.explain(self.outages, op, start.node) for start in op.upstreams):
-            return None
+            return super().excuse_for(op)
         if not op.refused:
             return 'forwarded-request-unanswered'
         return 'clusterdown' if op.reply.startswith('CLUSTERDOWN') else 'tryagain-while-moving'

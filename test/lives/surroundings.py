@@ -2,6 +2,7 @@
 import glob
 import os
 import resource
+import time
 
 import absences
 import health
@@ -43,10 +44,12 @@ def disk_fills(life, rng):
     life.rest_users()
     life.send_users_to(life.others([node]))
     with life.trouble('disk'):
+        began = time.monotonic()
         set_room(0)
         until(life.patience_s, lambda: 'refused_writes' in health.shown_by(node), lambda: f'{node.name} hides its full disk')
         life.go_on(rng.uniform(0, 5))
         set_room(resource.RLIM_INFINITY)
+        life.full_disks.append((began, time.monotonic()))
         until(life.patience_s, node.is_ready, lambda: f'{node.name} takes no writes, although there is room')
         if 'failing_saves' in health.shown_by(node):
             life.order(node, 'SAVE')

@@ -516,6 +516,15 @@ def test_an_error_is_a_fault(tale, error):
     assert tale.faults() == {'request not taken'}
 
 
+@pytest.mark.parametrize('is_ordered, how, faults', [
+    (True, 'cut', set()), (True, 'stop', {'request not taken'}), (False, 'cut', {'request not taken'})])
+def test_an_ordered_request_may_lose_its_reply_if_another_node_fails(tale, is_ordered, how, faults):
+    tale.limit({}, Outage(how, 'b', 0, 3))
+    op = tale.ask(1, 'a', 'count', 'ledger:count:0', None)
+    op.done, op.broke, op.is_ordered = None, 3, is_ordered
+    assert tale.faults() == faults
+
+
 def test_a_request_may_stay_without_a_reply_only_if_its_process_ends(tale):
     tale.ask(0, 'a', 'count', 'ledger:count:0', None).done = None
     assert tale.faults() == {'request not taken'}

@@ -15,6 +15,7 @@ from nodes import Broken, Connection
 PAUSE_S = 0.2  # at most, between two looks at the schedule
 LOOK_EVERY_S = 0.5
 TIMEOUT_S = 120  # longer than a node is frozen: a request stays without a reply only if its process ends
+ORDERED = {'EVAL', 'RPUSH', 'XADD', 'APPEND', 'RENAME'}  # those that the applications send for merged keys
 
 
 class Schedule:
@@ -45,6 +46,11 @@ class Schedule:
             due = itertools.takewhile(lambda entry: entry[0] <= time.monotonic(), self.jobs)
             at = next((at for at, entry in enumerate(due) if fits(entry[2])), None)
             return None if at is None else self.jobs.pop(at)[2:]
+
+
+def is_ordered(commands):
+    replaces = len(commands) > 1 and any(words[0] == 'DEL' for words in commands)
+    return replaces or any(words[0] in ORDERED or (words[0] == 'SET' and 'NX' in words[3:]) for words in commands)
 
 
 def seen(value, pttl):
@@ -125,6 +131,7 @@ class Client:
         ops, wires = [], []
         for kind, key, commands, _, value, ttl_s, db in requests:
             ops.append(self.begin(kind, key, value, ttl_s))
+            ops[-1].is_ordered = is_ordered(commands) or (len(ops) > 1 and ops[-2].is_ordered)  # the rest of a pipeline goes along
             wires.append([['SELECT', db]] * (db != self.db) + ([['MULTI'], *commands, ['EXEC']] if len(commands) > 1 else commands))
             self.db = db
         self.connection.send(itertools.chain(*wires))
