@@ -93,7 +93,7 @@ static void put_down_error(const struct host *h, unsigned group, struct buf *out
 static bool is_reachable(const struct host *h, unsigned group) {
     struct roster_nodes all = {0};
     bool serves = false;
-    if (group == GROUP_OWN || atomic_load(&host_group(h)->closes_routes)) return false;
+    if (group == GROUP_OWN) return false;
     roster_look(host_group(h)->roster, &all);
     ROSTER_EACH (f, &all) serves |= group_is(&f->group, &host_slot_map(h)->names[group]) && roster_node_has(f, ANNOUNCEMENT_SERVES);
     roster_nodes_fini(&all);

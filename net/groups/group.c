@@ -25,10 +25,8 @@ bool grouped_close_routes(struct group_state *g) {
     atomic_store(&g->closes_routes, true);
     for (unsigned group = GROUP_FIRST_OTHER; group < GROUP_NUMBERS; group++) {
         struct route *route = atomic_load(&g->routes[group]);
-        if (route && route_close(route, false))
-            route_set_target(route, 0);
-        else if (route)
-            are_closed = false;
+        if (route && !route_close(route, false)) are_closed = false;
+        if (route) route_refuse_mixed(route);
     }
     return are_closed;
 }

@@ -392,3 +392,21 @@ def test_the_sequencer_moves_to_the_region_that_is_named():
         for c in clients:
             c.config_set("sequencer-region", "b")
         until(lambda: before != sequencer(clients[0]) == sequencer(clients[1]))
+
+
+@pytest.mark.parametrize("stops", [0, 1])
+def test_a_node_of_a_group_that_stops_disconnects_its_clients_without_errors(stops):
+    with grouped("aab") as (cluster, clients), concurrent.futures.ThreadPoolExecutor() as pool:
+        keys, counts = [key_in(group, 2) for group in (0, 1)], [0, 0]
+
+        def work(group):
+            c = connect(cluster.ports[stops])
+            with contextlib.suppress(redis.ConnectionError):
+                while True:
+                    counts[group] = c.eval(COUNT, 1, keys[group])
+
+        workers = [pool.submit(work, group) for group in (0, 1)]
+        until(lambda: min(counts) > 20)
+        cluster.nodes[stops].stop()
+        assert [worker.result() for worker in workers] == [None, None]
+        until(lambda: [int(clients[1 - stops].get(key)) for key in keys] == counts)

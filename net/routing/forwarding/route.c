@@ -14,6 +14,7 @@
 #include "net/routing/invalidation/copy_streams.h"
 #include "net/routing/invalidation/event_backlog.h"
 #include "net/routing/invalidation/expiry_events.h"
+#include "net/routing/forwarding/forward.h"
 #include "net/routing/forwarding/message_queue.h"
 #include "net/routing/forwarding/pieces.h"
 #include "net/routing/forwarding/reply_posts.h"
@@ -47,7 +48,7 @@ struct route {
     struct route_counts counts;
     uint64_t messages; /* sent on this stream */
     enum busy busy;
-    bool holds_blocking;
+    bool holds_blocking, refuses_mixed;
     int64_t expiries_ms; /* since when this node wants the event `expired`; 0: it does not */
     struct event_cursor cursor;
 };
@@ -215,6 +216,13 @@ static void reset_timeout(struct route *r) {
     r->link.has_no_target &= !is_reachable;
 }
 
+static bool is_mixed(const struct sender *c) {
+    size_t own = 0;
+    for (const struct forwarded *e = c->open; e; e = e->next, own++)
+        if (e->sender != c) return true;
+    return own != c->session->routing->count;
+}
+
 static void send_batch(struct sender *c) {
     struct route *r = c->route;
     struct forwarded *first = c->unsent;
@@ -234,7 +242,7 @@ static void send_batch(struct sender *c) {
         put_wants(r);
         fifo_add(&r->queue, &c->queued, c);
         send_queued(r);
-    } else if (r->link.heard_us && r->kind->is_down(&r->link)) {
+    } else if ((r->link.heard_us && r->kind->is_down(&r->link)) || (r->refuses_mixed && is_mixed(c))) {
         give_up(r, c);
     }
     pthread_mutex_unlock(&r->lock);
@@ -433,6 +441,15 @@ bool route_close(struct route *r, bool is_forced) {
     send_out(r);
     pthread_mutex_unlock(&r->lock);
     return closes;
+}
+
+void route_refuse_mixed(struct route *r) {
+    size_t at = 0;
+    pthread_mutex_lock(&r->lock);
+    r->refuses_mixed = !r->link.stream;
+    for (struct sender *c; r->refuses_mixed && r->link.open_count && (c = table_next(&r->senders, &at));)
+        if (c->open && is_mixed(c)) give_up(r, c);
+    pthread_mutex_unlock(&r->lock);
 }
 
 void route_hold_blocking(struct route *r) {

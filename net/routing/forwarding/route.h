@@ -129,6 +129,9 @@ void route_leave(struct route *r);                       /* closes the stream gr
 /* Like route_leave, but also closes a stream that has taken no requests yet, or any if `is_forced`. Requests that have not run wait for the
  * next node. Returns true if no stream is left. */
 bool route_close(struct route *r, bool is_forced);
+/* For a node that stops. Requests on a closed route wait until their client is disconnected, unless their batch has other parts. Those may
+ * have run, and their replies must get out, so such requests are refused. */
+void route_refuse_mixed(struct route *r);
 void route_hold_blocking(struct route *r); /* from now on, batches that may block are not sent */
 void route_withdraw(struct forwarded *e);  /* see routing_withdraw; it is the only request of its batch */
 
