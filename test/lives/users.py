@@ -15,7 +15,7 @@ from nodes import Broken, Connection
 PAUSE_S = 0.2  # at most, between two looks at the schedule
 LOOK_EVERY_S = 0.5
 TIMEOUT_S = 120  # longer than a node is frozen: a request stays without a reply only if its process ends
-ORDERED = {'EVAL', 'RPUSH', 'XADD', 'APPEND', 'RENAME'}  # those that the applications send for merged keys
+ORDERED = {'EVAL', 'RPUSH', 'XADD', 'APPEND', 'RENAME', 'HSETEX'}  # those that the applications send for merged keys
 
 
 class Schedule:
