@@ -189,7 +189,8 @@ static void step_locked(struct ordering *o, bool has_strangers, int64_t now_us) 
     if (o->leaves_routes) o->leaves_routes = !(steer(o, 0, now_us) & steer(o, 1, now_us));
     if (!o->leaves_routes && !(o->follows.owes_answer && atomic_load(&o->running))) election_end_drain(o, now_us);
     for (unsigned i = 0; i < ROUTES && o->stepped_stop != STOP_HANDS_OVER; i++) steer(o, i, now_us);
-    for (unsigned i = 0; i < ROUTES && o->stepped_stop == STOP_HANDS_OVER && !routing_has_all_keys(o->host); i++) route_refuse_mixed(o->routes[i]);
+    for (unsigned i = 0; i < ROUTES && o->stepped_stop == STOP_HANDS_OVER && !routing_has_all_keys(o->host); i++)
+        route_refuse_mixed(o->routes[i]);
     bool serves_all = o->self.role == ROLE_SERVES && !atomic_load(&o->has_regions) && !o->delegations.granted;
     atomic_store(&o->has_all_until_us, serves_all ? now_us + STALL_US : 0);
     atomic_store(&o->host->router->orders, !serves_all || o->peers); /* a WATCH may outlast the last peer */

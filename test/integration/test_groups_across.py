@@ -64,7 +64,8 @@ def served(c):
 
 
 def is_reserved(c, key):
-    return "TRYAGAIN" in c.execute_command("EVAL_RO", "local r = redis.pcall('exists', ARGV[1]) return type(r) == 'table' and r.err or ''", 0, key)
+    script = "local r = redis.pcall('exists', ARGV[1]) return type(r) == 'table' and r.err or ''"
+    return "TRYAGAIN" in c.execute_command("EVAL_RO", script, 0, key)
 
 
 @contextlib.contextmanager
