@@ -80,6 +80,10 @@ bench-shapes: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## memory and C
 	    $(if $(SETUPS),--setups $(SETUPS)) $(if $(PEERS),--peers $(PEERS)) $(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(TURNS),--turns $(TURNS)) \
 	    $(if $(REQUESTS),--requests $(REQUESTS)) $(if $(SCALE),--scale $(SCALE))
 
+bench-breadth: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## CPU time of about 290 commands and features through each interface, beside Redis, Valkey and memcached; ONLY=a regular expression SETUPS=one,three,ordered,leaf,http,memcached,features PEERS=redis,valkey TURNS=5 BINARY=... BESIDE=...
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) BESIDE=$(BESIDE) $(PYTHON) -B -u test/bench/breadth.py $(if $(ONLY),--only '$(ONLY)') \
+	    $(if $(SETUPS),--setups $(SETUPS)) $(if $(PEERS),--peers $(PEERS)) $(if $(TURNS),--turns $(TURNS))
+
 bench-wan: $(if $(BINARY),,$(BUILD)/anneal-server) ## logouts, catch-up, joins and leaves over far and full links, beside Redis; needs root; ONLY=idle,full,catch-up,join,leaves MBIT=5,50 TIME=20 BINARY=... WAN_ARGS=--help
 	@ANNEAL_SERVER=$(or $(BINARY),$<) $(PYTHON) -B -u test/bench/wan.py $(if $(ONLY),--only $(ONLY)) $(if $(MBIT),--mbit $(MBIT)) $(if $(TIME),--seconds $(TIME)) $(WAN_ARGS)
 
@@ -139,4 +143,4 @@ $(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/frontend/res
 
 .PHONY: bench-store-costs bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
     bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-caches bench-deployed bench-wan bench-gossip bench-across \
-    bench-ordered bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis
+    bench-breadth bench-ordered bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis

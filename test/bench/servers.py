@@ -55,6 +55,7 @@ TABLE = {
     "redis-debian": (["redis-server"], redis_like, "resp"),
     "valkey": (["build/conda/valkey/bin/valkey-server", "valkey-server", "build/valkey/usr/bin/valkey-server"], redis_like, "resp"),
     "anneal-memcached": ([ANNEAL], anneal_memcached, "memcache"),
+    "anneal-beside-memcached": ([os.environ.get("BESIDE") or ANNEAL], anneal_memcached, "memcache"),
     "memcached": (["memcached"], memcached, "memcache"),
 }
 
