@@ -3,6 +3,8 @@
 #ifndef ANNEAL_CORE_HOT_H
 #define ANNEAL_CORE_HOT_H
 
+#include <limits.h> /* for __GLIBC__ */
+
 #define likely(condition) __builtin_expect((_Bool)(condition), 1)
 #define unlikely(condition) __builtin_expect((_Bool)(condition), 0)
 
@@ -14,5 +16,12 @@
 #endif
 /* Keeps rarely used code out of its caller, where it would take space and registers. */
 #define OUTLINED __attribute__((noinline))
+
+/* Compiles a loop over many bytes also for processors with AVX2, and lets the loader choose. musl and the sanitizers cannot do that. */
+#if defined(__x86_64__) && defined(__GLIBC__) && !defined(__clang__) && !defined(__SANITIZE_THREAD__) && !defined(__SANITIZE_ADDRESS__)
+#define VECTORISED __attribute__((target_clones("arch=x86-64-v3", "default")))
+#else
+#define VECTORISED
+#endif
 
 #endif

@@ -19,6 +19,7 @@ const char *metric_unit_text(enum metric_unit unit) {
 void metric_put_value(const struct metric *m, const void *values, struct buf *out) {
     const char *field = (const char *)values + m->offset;
     int64_t number;
+    char digits[24];
     if (m->type == METRIC_TEXT) {
         buf_put_str(out, field);
         return;
@@ -28,8 +29,8 @@ void metric_put_value(const struct metric *m, const void *values, struct buf *ou
         buf_put_str(out, number ? "ok" : "err");
     else if (m->unit == METRIC_MICROSECONDS)
         buf_printf(out, "%lld.%06lld", (long long)(number / 1000000), (long long)(number % 1000000));
-    else if (m->type == METRIC_COUNTER)
+    else if (m->type == METRIC_COUNTER && number < 0)
         buf_printf(out, "%llu", (unsigned long long)number);
     else
-        buf_printf(out, "%lld", (long long)number);
+        buf_put(out, digits, bytes_from_i64(number, digits));
 }

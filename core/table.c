@@ -304,12 +304,16 @@ void *table_next(const struct table *t, size_t *at) {
     return NULL;
 }
 
+#define SCAN_AHEAD 16U /* slots whose items are prefetched */
+
 uint32_t table_scan(const struct table *t, uint32_t cursor, size_t want, void (*visit)(void *item, void *arg), void *arg) {
     if (!t->count || cursor >= TABLE_TAGS) return TABLE_TAGS;
     size_t visited = 0;
     uint32_t last = cursor;
     for (size_t at = table_home(t, cursor); at < table_end(t); at++) {
         uint64_t slot = t->slots[at];
+        if (visited + SCAN_AHEAD < want && at + SCAN_AHEAD < table_end(t) && t->slots[at + SCAN_AHEAD])
+            table_fetch(table_slot_item(t->slots[at + SCAN_AHEAD]));
         if (!slot || table_slot_tag(slot) < cursor) continue;
         if (visited >= want && table_slot_tag(slot) != last) return table_slot_tag(slot);
         last = table_slot_tag(slot);

@@ -156,6 +156,7 @@ static struct now look_at_clock(const struct gossip *g) { return gossip_now(g, g
 
 /* Sending a batch of n writes saves n - 1 frames. So after a batch of n writes, the next one waits (n - 1) * QUIET_US. Clients that write less
  * often than every QUIET_US never wait. It waits longer than PROMPT_US, up to batch_us, only if they write more often than every BUSY_US.
+ * It waits longer than a fifth of batch_us only at five times that rate. Each delta then has several writes, which share its cost.
  *
  * Idle time is a credit that pays for later waits, as in a token bucket. So a short pipeline does not delay the write behind it. */
 #define CREDIT_US 1000
@@ -165,8 +166,8 @@ static struct now look_at_clock(const struct gossip *g) { return gossip_now(g, g
 #define PROMPT_US 400
 #define ALONE_US 20000 /* while nobody hears this node, it looks at its writes so seldom */
 
-static int64_t wait_after(int64_t writes) {
-    if (writes * BUSY_US > PROMPT_US) return writes * BUSY_US;
+static int64_t wait_after(const struct gossip *g, int64_t writes) {
+    if (writes * BUSY_US > PROMPT_US) return max_i64(min_i64(writes * BUSY_US, g->config.batch_us / 5), writes * BUSY_US / 5);
     return writes ? min_i64((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
@@ -175,8 +176,8 @@ static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
     if (g->replication->publish.turn) return g->now.mono_us; /* the batch goes on */
     int64_t bundle_us = g->relay.sent_us + g->config.region_batch_us;
     if (writes > 1 && bundle_us > g->now.mono_us && !has_neighbours(g)) return min_i64(bundle_us, g->now.mono_us + g->config.batch_us);
-    int64_t credit_us = min_i64(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(writes) : 0);
-    return g->now.mono_us + min_i64(-credit_us, min_i64(wait_after(writes), g->config.batch_us));
+    int64_t credit_us = min_i64(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(g, writes) : 0);
+    return g->now.mono_us + min_i64(-credit_us, min_i64(wait_after(g, writes), g->config.batch_us));
 }
 
 /* Without members, a batch only trims the replication log. That costs as much for one write in a shard as for several, so a moderate load

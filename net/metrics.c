@@ -868,7 +868,9 @@ static void put_metrics(const struct section *section, const struct snapshot *s,
         const struct metric_table *table = from->table;
         if (from->is_there && !from->is_there(s)) continue;
         for (size_t i = 0; i < table->count; i++) {
-            buf_printf(out, "%s%s:", table->prefix, table->rows[i].name);
+            buf_put_str(out, table->prefix);
+            buf_put_str(out, table->rows[i].name);
+            buf_put_byte(out, ':');
             metric_put_value(&table->rows[i], (const char *)s + from->offset, out);
             buf_put_str(out, "\r\n");
         }
@@ -885,7 +887,8 @@ static bool is_wanted(const struct section *section, const struct bytes *names, 
 }
 
 static struct snapshot *begin_snapshot(struct host *h) {
-    struct snapshot *s = mem_zero(1, sizeof *s);
+    struct snapshot *s = mem_alloc(sizeof *s);
+    explicit_bzero(s, sizeof *s); /* for so large a piece, calloc asks the kernel for new pages */
     s->host = h;
     s->port.mode = "standalone";
     s->usage = h->ports.usage ? h->ports.usage(h->ports.arg) : (struct process_usage){.os = "none"};

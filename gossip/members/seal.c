@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <sodium.h>
 
+#include "core/aead.h"
 #include "core/big_endian.h"
 
 static const uint8_t MAGIC[4] = {'A', 'N', 'N', 'L'};
@@ -22,8 +23,7 @@ void frame_seal(const struct keyring *ring, struct sealer *sealer, unsigned vers
     put_big_endian(frame + TAG_AT, ring->tag, 8);
     memcpy(frame + NONCE_AT, sealer->prefix, sizeof sealer->prefix);
     put_big_endian(frame + NONCE_AT + 16, sealer->count++, 8);
-    crypto_aead_xchacha20poly1305_ietf_encrypt(frame + BODY_AT, NULL, plain.data, plain.len, frame, NONCE_AT, NULL,
-                                               frame + NONCE_AT, ring->key[0]);
+    aead_seal((struct aead){ring->key[0], frame + NONCE_AT, bytes_of(frame, NONCE_AT)}, plain, frame + BODY_AT);
     out->len += SEAL_OVERHEAD_BYTES + plain.len;
 }
 
@@ -53,9 +53,8 @@ enum status frame_decrypt(const struct keyring *ring, struct bytes frame, struct
     if (!is_frame(frame)) return STATUS_ERR_MALFORMED;
     buf_reserve(out, frame.len - SEAL_OVERHEAD_BYTES + 1);
     for (uint32_t i = 0; i < ring->count; i++) {
-        if (crypto_aead_xchacha20poly1305_ietf_decrypt(out->data + out->len, NULL, NULL, frame.data + BODY_AT,
-                                                       frame.len - BODY_AT, frame.data, NONCE_AT,
-                                                       frame.data + NONCE_AT, ring->key[i]) == 0) {
+        struct aead with = {ring->key[i], frame.data + NONCE_AT, bytes_of(frame.data, NONCE_AT)};
+        if (aead_open(with, bytes_of(frame.data + BODY_AT, frame.len - BODY_AT), out->data + out->len)) {
             out->len += frame.len - SEAL_OVERHEAD_BYTES;
             return STATUS_OK;
         }

@@ -1,5 +1,5 @@
 /* Encrypts and decrypts frames between nodes. Without the cluster's key, nobody can read or forge them. The cipher is XChaCha20-Poly1305
- * (draft-irtf-cfrg-xchacha), of libsodium.
+ * (core/aead.h).
  *
  *   frame := "ANNL" version:1 tag:8 nonce:24 ciphertext+mac
  *

@@ -7,6 +7,7 @@
 
 #define CACHE_LINE 64U
 #define KEY_BYTES_MOST 640U
+#define NEAR_KEYS 5000U /* a node with fewer keys has them in the core's own cache */
 /* With jemalloc a shard begins at the start of a cache line, so the compiler knows which lines the members from `first` to `last` have. */
 #define FETCH_MEMBERS(shard, first, last) fetch_lines(shard, offsetof(struct shard_cache, first), offsetof(struct shard_cache, last))
 static inline void fetch_lines(const struct shard *shard, size_t first, size_t last) {
@@ -21,8 +22,14 @@ void shard_expect_state(const struct shard *shard) {
     FETCH_MEMBERS(shard, last_tracked, held.latest_ms);
 }
 
+bool prefetch_pays(const struct shard *typical, uint32_t shard_count) { return shard_key_count(typical) * shard_count >= NEAR_KEYS; }
+
 void shard_expect(const struct shard *shard, uint64_t key_hash, bool writes) {
     shard_expect_state(shard);
+    shard_expect_held(shard, key_hash, writes);
+}
+
+void shard_expect_held(const struct shard *shard, uint64_t key_hash, bool writes) {
     if (writes) table_fetch(&shard->cells[cell_index(key_hash, KIND_STRING)]);
     if (writes) table_fetch(&shard->cells[cell_index(key_hash, KIND_EXPIRY)]);
     key_expect(shard, key_hash);

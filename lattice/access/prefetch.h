@@ -6,6 +6,9 @@
 
 /* The part of shard_expect that needs no key. Most shards were last used hundreds of commands ago. */
 void shard_expect_state(const struct shard *shard);
+/* The other part, for a shard that was just locked. */
+void shard_expect_held(const struct shard *shard, uint64_t key_hash, bool writes);
+bool prefetch_pays(const struct shard *typical, uint32_t shard_count); /* false: the node has too few keys */
 /* `keys` are results of shard_guess, of any shards. */
 void prefetch_keys(const struct shard *typical, const void *const *keys, size_t count);
 

@@ -97,6 +97,8 @@ static inline struct order_walk order_walk(const struct ranked *order, uint64_t 
 }
 struct field *order_next(struct order_walk *walk);
 struct field *order_prev(struct order_walk *walk);
+/* If the next element of a list begins a run without this value, skips that run. Returns how many elements it has skipped. */
+uint64_t order_skip_others(struct order_walk *walk, bool back, struct bytes value);
 
 /* Returns how many fields have names below this one, for a type whose order is that of names. */
 uint64_t key_fields_below(const struct key *key, enum key_type type, struct bytes name);
@@ -170,6 +172,7 @@ uint64_t key_mem_bytes(const struct key *key, uint64_t samples);
 /* The element count from which a collection is large. A slice of a long job handles half as many, and a single step at most four times as
  * many. */
 uint32_t shard_large(const struct shard *shard);
+static inline uint32_t shard_tallied(const struct shard *shard) { return shard_large(shard) / 4 + 1; } /* see tally.h */
 static inline size_t shard_slice(const struct shard *shard) { return shard_large(shard) / 2; }
 static inline uint64_t shard_step_most(const struct shard *shard) { return UINT64_C(4) * shard_large(shard); }
 /* Frees about `most` elements of large collections that were removed (lazy_free.h). True if some are left. */

@@ -77,6 +77,7 @@ static void add(struct removal_log *log, unsigned class, struct removed_key one,
         ring->forgotten_ms = max_i64(ring->forgotten_ms, ring->at[ring->next].at_ms);
     ring->at[ring->next] = one;
     ring->next = ring->next + 1 < log->room ? ring->next + 1 : 0;
+    __builtin_prefetch(&ring->at[ring->next + 1]); /* the next removal reads what it overwrites */
     atomic_fetch_add_explicit(lanes_at(lanes, lanes_own(lanes)) + one.reason, keys, memory_order_relaxed);
 }
 

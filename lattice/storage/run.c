@@ -126,6 +126,16 @@ struct bytes run_value(const struct run *run, unsigned place) {
     return bytes_of(from, (size_t)(run->data + (end & RUN_END) - from));
 }
 
+bool run_may_hold(const struct run *run, struct bytes value) {
+    if (!value.len) return true;
+    for (unsigned place = run->from; place < run->count; place++) {
+        unsigned end = *run_end(run, place) & RUN_END;
+        bool ends_alike = end >= value.len && run->data[end - 1] == value.data[value.len - 1] && run->data[end - value.len] == value.data[0];
+        if (ends_alike && bytes_equal(run_value(run, place), value)) return true;
+    }
+    return false;
+}
+
 struct run_write run_read(const struct run *run, unsigned place, uint8_t name[RUN_NAME_MAX]) {
     struct run_stamp stamp = stamp_of(run, place);
     return (struct run_write){write_name(stamp.name, run->name_len, name), run_value(run, place), stamp.dot, stamp.clock};

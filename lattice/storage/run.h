@@ -89,6 +89,7 @@ unsigned run_find(const struct run *run, const struct run_probe *probe, unsigned
 
 struct bytes run_name(const struct run *run, unsigned place, uint8_t out[RUN_NAME_MAX]);
 struct bytes run_value(const struct run *run, unsigned place);
+bool run_may_hold(const struct run *run, struct bytes value); /* false: no element has this value */
 struct run_write run_read(const struct run *run, unsigned place, uint8_t name[RUN_NAME_MAX]);
 const struct element *run_view(const struct run *run, unsigned place, struct view *view);
 

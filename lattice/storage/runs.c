@@ -309,6 +309,16 @@ static struct field *step_to(struct order_walk *walk, uint64_t rank) {
 struct field *order_next(struct order_walk *walk) { return walk->rank < walk->order->count ? step_to(walk, walk->rank++) : NULL; }
 struct field *order_prev(struct order_walk *walk) { return walk->rank > 0 ? step_to(walk, --walk->rank) : NULL; }
 
+uint64_t order_skip_others(struct order_walk *walk, bool back, struct bytes value) {
+    uint64_t rank = walk->rank - back;
+    if (rank >= walk->order->count || rank - walk->at.start < walk->at.weight) return 0;
+    walk->at = ranked_run_at(walk->order, rank);
+    if (!is_run(walk->at.item) || run_may_hold(walk->at.item, value)) return 0;
+    uint64_t count = back ? rank + 1 - walk->at.start : walk->at.start + walk->at.weight - rank;
+    walk->rank += back ? -count : count;
+    return count;
+}
+
 /* ------------------------------------------------------- names of known hashes */
 
 static int by_element(const void *a, const void *b) {

@@ -173,7 +173,7 @@ static inline void count_lock_wait(struct shard *shard) { __atomic_store_n(&shar
 static inline uint64_t part_count(const struct part *part) { return part->live > part->elements.count ? part->live : part->elements.count; }
 /* True if the part has a tally, or must get one. */
 static inline bool part_is_tallied(const struct shard *shard, const struct part *part) {
-    return part->tally || part_count(part) >= shard->config.large;
+    return part->tally || part_count(part) >= shard_tallied(shard);
 }
 
 static inline uint32_t self_of(const struct shard *shard) { return shard->config.self; }

@@ -101,7 +101,7 @@ void tally_end(struct shard *shard, struct part *part) {
 void tally_join(struct shard *shard, struct part *part, const struct handle *handle, uint64_t hash) {
     if (!part->tally) {
         tally_begin(shard, handle->key, handle->key_hash, part);
-    } else if (part_count(part) < shard_large(shard) / 2) {
+    } else if (part_count(part) < shard_tallied(shard) / 2) {
         tally_end(shard, part);
     } else {
         add_element(part->tally, handle, hash, &shard->aside);

@@ -1,7 +1,7 @@
 /* A **tally** summarises a large collection: what its elements add to the shard's checksums, and who wrote them. So it can be removed
  * without reading its elements (lazy_free.h).
  *
- * A part gets a tally when it has shard_large(shard) elements, and loses it below half of that.
+ * A part gets a tally when it has shard_tallied(shard) elements, and loses it below half of that.
  *
  * Threads: hold the shard's lock. */
 #ifndef ANNEAL_LATTICE_STORAGE_TALLY_H

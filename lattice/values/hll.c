@@ -1,7 +1,8 @@
 #include "lattice/values/hll.h"
 
 #include <assert.h>
-#include <endian.h>
+
+#include "core/hot.h"
 
 #define RUN_RANK_MAX 32u /* a run cannot have a higher rank */
 #define RUN_LEN_MAX 4u   /* of a run that is not 0 */
@@ -23,33 +24,33 @@ static unsigned dense_rank(const uint8_t *registers, unsigned index) {
     return (at[0] | (unsigned)at[1] << 8 | (unsigned)at[2] << 16) >> (index % 4 * 6) & HLL_RANK_MAX;
 }
 
-static void put_dense(uint8_t *registers, const struct hll_registers *from) {
-    for (unsigned i = 0; i < HLL_REGISTERS; i += 4, registers += 3) {
-        unsigned four =
-            from->rank[i] | (unsigned)from->rank[i + 1] << 6 | (unsigned)from->rank[i + 2] << 12 | (unsigned)from->rank[i + 3] << 18;
-        registers[0] = (uint8_t)four;
-        registers[1] = (uint8_t)(four >> 8);
-        registers[2] = (uint8_t)(four >> 16);
+/* 32 registers take 24 bytes when they are packed. Each word holds four of them. The byte order is little-endian, as in all of Redis's HLL. */
+#define BLOCK_REGISTERS 32U
+#define BLOCK_BYTES 24U
+typedef uint8_t block_bytes __attribute__((vector_size(BLOCK_REGISTERS)));
+typedef uint32_t block_words __attribute__((vector_size(BLOCK_REGISTERS)));
+
+static VECTORISED void put_dense(uint8_t *registers, const struct hll_registers *from) {
+    for (unsigned i = 0; i < HLL_REGISTERS; i += BLOCK_REGISTERS, registers += BLOCK_BYTES) {
+        block_words w;
+        memcpy(&w, from->rank + i, sizeof w);
+        block_bytes b = (block_bytes)((w & 0x3f) | (w >> 2 & 0xfc0) | (w >> 4 & 0x3f000) | (w >> 6 & 0xfc0000));
+        b = __builtin_shufflevector(b, b, 0, 1, 2, 4, 5, 6, 8, 9, 10, 12, 13, 14, 16, 17, 18, 20, 21, 22, 24, 25, 26, 28, 29, 30, -1, -1, -1, -1, -1, -1, -1, -1);
+        memcpy(registers, &b, BLOCK_BYTES);
     }
 }
 
-/* Spreads 48 bits over eight bytes, 6 bits each: first over halves of 24 bits, then over quarters of 12. */
-static uint64_t spread(uint64_t bits) {
-    bits = (bits & 0xffffff) | (bits & 0xffffff000000) << 8;
-    bits = (bits & 0x00000fff00000fff) | (bits & 0x00fff00000fff000) << 4;
-    return (bits & 0x003f003f003f003f) | (bits & 0x0fc00fc00fc00fc0) << 2;
-}
-
-/* In two steps, of which the compiler does the second for 16 registers at once. */
-static void join_dense(struct hll_registers *into, const uint8_t *registers) {
-    struct hll_registers other;
-    for (unsigned i = 0; i < HLL_REGISTERS; i += 8, registers += 6) {
-        uint64_t eight = 0;
-        memcpy(&eight, registers, 6);
-        eight = htole64(spread(le64toh(eight)));
-        memcpy(other.rank + i, &eight, sizeof eight);
+/* Each load begins before its block, in the header at first, so that none reads behind the string. */
+static VECTORISED void join_dense(struct hll_registers *restrict into, const uint8_t *restrict registers) {
+    for (unsigned i = 0; i < HLL_REGISTERS; i += BLOCK_REGISTERS, registers += BLOCK_BYTES) {
+        block_bytes b, had;
+        memcpy(&b, registers - (sizeof b - BLOCK_BYTES), sizeof b);
+        memcpy(&had, into->rank + i, sizeof had);
+        block_words w = (block_words)__builtin_shufflevector(b, b, 8, 9, 10, -1, 11, 12, 13, -1, 14, 15, 16, -1, 17, 18, 19, -1, 20, 21, 22, -1, 23, 24, 25, -1, 26, 27, 28, -1, 29, 30, 31, -1);
+        b = (block_bytes)((w & 0x3f) | (w << 2 & 0x3f00) | (w << 4 & 0x3f0000) | (w << 6 & 0x3f000000));
+        had ^= (had ^ b) & (block_bytes)(b > had);
+        memcpy(into->rank + i, &had, sizeof had);
     }
-    for (unsigned i = 0; i < HLL_REGISTERS; i++) into->rank[i] = into->rank[i] > other.rank[i] ? into->rank[i] : other.rank[i];
 }
 
 static void raise_dense(uint8_t *registers, unsigned index, unsigned rank) {
@@ -92,17 +93,6 @@ static uint8_t *put_run(uint8_t *at, unsigned len, unsigned rank) {
     return at;
 }
 
-/* True if the runs have all registers, and no more. */
-static bool runs_fit(struct bytes text) {
-    unsigned sum = 0;
-    for (size_t at = HLL_HEADER_BYTES; at < text.len && sum <= HLL_REGISTERS;) {
-        struct run run = run_at(text, at);
-        sum += run.len;
-        at += run.bytes;
-    }
-    return sum == HLL_REGISTERS;
-}
-
 static void join_sparse(struct hll_registers *into, struct bytes text) {
     unsigned i = 0;
     for (size_t at = HLL_HEADER_BYTES; at < text.len;) {
@@ -120,9 +110,33 @@ bool hll_join(struct hll_registers *into, struct bytes text) {
         join_dense(into, text.data + HLL_HEADER_BYTES);
         return true;
     }
-    if (!runs_fit(text)) return false;
+    if (!hll_count_sparse(text, &(struct hll_ranks){0})) return false;
     join_sparse(into, text);
     return true;
+}
+
+void hll_count_ranks(const struct hll_registers *registers, struct hll_ranks *out) {
+    uint32_t with[8][HLL_RANK_MAX + 1] = {{0}}; /* several tables, so that equal neighbours need not wait for each other */
+    for (unsigned i = 0; i < HLL_REGISTERS; i += 8) {
+#pragma GCC unroll 8
+        for (unsigned k = 0; k < 8; k++) with[k][registers->rank[i + k]]++;
+    }
+    *out = (struct hll_ranks){0};
+    for (unsigned k = 0; k < 8; k++)
+        for (unsigned rank = 0; rank <= HLL_RANK_MAX; rank++) out->with[rank] += with[k][rank];
+}
+
+bool hll_count_sparse(struct bytes text, struct hll_ranks *out) {
+    uint64_t sum = 0;
+    assert(hll_is(text) && !hll_is_dense(text));
+    *out = (struct hll_ranks){0};
+    for (size_t at = HLL_HEADER_BYTES; at < text.len && sum <= HLL_REGISTERS;) {
+        struct run run = run_at(text, at);
+        out->with[run.rank] += run.len;
+        sum += run.len;
+        at += run.bytes;
+    }
+    return sum == HLL_REGISTERS;
 }
 
 /* Writes runs, and returns their end; NULL if the string has to be dense. Redis sets one register after another in such a string. It

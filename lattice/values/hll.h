@@ -32,6 +32,12 @@ bool hll_is(struct bytes text);
 static inline bool hll_is_dense(struct bytes text) { return text.data[4] == 0; }
 /* Raises each register to that of `text`. False: `text` is corrupted, and nothing was raised. hll_is(text) must be true. */
 bool hll_join(struct hll_registers *into, struct bytes text);
+/* How many registers have each rank. */
+struct hll_ranks {
+    uint32_t with[HLL_RANK_MAX + 1];
+};
+void hll_count_ranks(const struct hll_registers *registers, struct hll_ranks *out);
+bool hll_count_sparse(struct bytes text, struct hll_ranks *out); /* false: `text` is corrupted */
 /* Writes a HyperLogLog with these registers, dense if it must be, and returns it. Equal registers give equal bytes. */
 struct bytes hll_write(const struct hll_registers *from, bool dense, uint8_t out[HLL_DENSE_BYTES]);
 

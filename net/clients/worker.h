@@ -34,6 +34,7 @@ struct worker {
     /* For a parked session. True: its client must read replies first, and worker_add_ready tells when it has. May be NULL. */
     bool (*awaits_reader)(struct session *s);
     struct expire_round expiry;
+    struct rng rng; /* seeds call_rng, which saves a system call */
     _Atomic int64_t alive_us;  /* when worker_tick was called last; 0: never */
     struct worker *next;       /* in the host's list */
 };

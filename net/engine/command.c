@@ -220,7 +220,7 @@ bool call_would_exceed(struct call *call, size_t start, uint64_t more) {
 
 struct rng call_rng(const struct call *call) {
     struct rng rng;
-    rng_seed(&rng, call->node->clock.entropy(call->node->clock.self));
+    rng_seed(&rng, call->session ? rng_next(&call->session->worker->rng) : call->node->clock.entropy(call->node->clock.self));
     return rng;
 }
 

@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "core/minmax.h"
 #include "net/engine/command.h"
 
 const char *const key_flag_words[] = {"RO",
@@ -66,7 +67,8 @@ void key_specs_read(const char *text, struct key_specs *out) {
 struct key_use *description_add(const struct call *call, struct description *d, size_t spec, size_t at) {
     assert(at < call->argc);
     if (d->count == d->room) {
-        struct key_use *more = mem_alloc((d->room *= 4) * sizeof *more);
+        d->room = max_u64(call->argc, 2 * d->room);
+        struct key_use *more = mem_alloc(d->room * sizeof *more);
         memcpy(more, d->at, d->count * sizeof *more);
         description_fini(d);
         d->at = more;
@@ -111,7 +113,7 @@ void description_make(const struct call *call, struct description *d) {
     d->events = c->events;
     d->at = d->few;
     d->room = sizeof d->few / sizeof *d->few;
-    d->keys = d->count = 0;
+    d->keys = d->count = d->last_found = 0;
     for (size_t spec = 0; spec < command_specs(c)->count; spec++) {
         if (add_keys(call, d, spec)) continue;
         d->count = 0;

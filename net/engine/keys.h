@@ -16,6 +16,7 @@
 
 #include "core/bytes.h"
 #include "core/mem.h"
+#include "lattice/storage/keys.h"
 
 /* The words in keys.c have this order. */
 enum key_flag {
@@ -92,6 +93,8 @@ struct key_use {
     size_t at; /* index in argv */
     unsigned flags;
     uint8_t spec, database;
+    uint16_t shard;     /* valid if `ref` has a name */
+    struct key_ref ref; /* set when the shards of the call are chosen, so that the key is hashed once */
 };
 
 enum need { NEEDS_NOTHING, NEEDS_EXISTENCE, NEEDS_VALUE };
@@ -105,6 +108,7 @@ struct description {
     bool no_number; /* COMMAND_NO_NUMBER */
     struct event_names events;
     size_t keys, count, room;
+    size_t last_found; /* in `at`. Handlers mostly take their keys in order */
     struct key_use *at, few[8];
 };
 

@@ -1,9 +1,10 @@
 /* Finds the keys of commands in their shards, and locks these shards. */
 #include <assert.h>
-#include <stdlib.h>
 
 #include "core/hot.h"
-#include "core/order.h"
+#include "core/minmax.h"
+#include "lattice/access/prefetch.h"
+#include "lattice/replication/ties.h"
 #include "net/clients/session.h"
 #include "net/engine/ask.h"
 #include "net/engine/command.h"
@@ -48,25 +49,38 @@ static bool has_one_shard(struct bytes pattern) {
     return tag.len < pattern.len && tag.data + tag.len < (const uint8_t *)memchr(pattern.data, '*', pattern.len);
 }
 
+struct shard_set {
+    uint64_t bits[TIED_SHARDS_MAX / 64];
+    size_t count;
+};
+
+static void set_add(struct shard_set *set, uint32_t shard) {
+    set->count += !(set->bits[shard / 64] >> shard % 64 & 1);
+    set->bits[shard / 64] |= UINT64_C(1) << shard % 64;
+}
+
 /* False: the key may be in any shard. Until the shards are locked, SWAPDB may change which keys another database has. */
-static bool add_shard(const struct call *call, const struct key_use *use, struct command_locks *locks) {
+static bool add_shard(const struct call *call, struct key_use *use, struct shard_set *set) {
     struct key_ref ref;
     if (use->flags & USE_ELSEWHERE || (use->flags & USE_PATTERN && !has_one_shard(call->argv[use->at]))) return false;
-    locks->index[locks->count++] = use_shard(call, use, &ref);
+    use->shard = (uint16_t)use_shard(call, use, &ref);
+    use->ref = ref;
+    set_add(set, use->shard);
     return true;
 }
 
-static bool add_shards(struct call *call, struct command_locks *locks) {
+static bool add_shards(struct call *call, struct shard_set *set) {
     if (call->command->flags & COMMAND_ALONE || !command_specs(call->command)->any) return true;
     if (has_one_key(call)) {
-        locks->index[locks->count++] = shard_of_one(call);
+        set_add(set, shard_of_one(call));
         return true;
     }
-    struct description own = {.made = false};
+    struct description own;
+    own.made = false;
     if (!call->description) description_make(call, &own);
     const struct description *d = own.made ? &own : call_description(call);
     bool known = true;
-    for (size_t i = 0; i < d->count && known; i++) known = add_shard(call, &d->at[i], locks);
+    for (size_t i = 0; i < d->count && known; i++) known = add_shard(call, &d->at[i], set);
     description_fini(&own);
     return known;
 }
@@ -75,34 +89,36 @@ static void reserve(struct command_locks *locks, size_t count) {
     if (count > sizeof locks->few / sizeof *locks->few) locks->index = mem_alloc(count * sizeof *locks->index);
 }
 
-/* qsort takes longer to start than an insertion sort takes for a few. */
-static void sort(struct command_locks *locks) {
-    uint32_t *at = locks->index;
-    if (locks->count > sizeof locks->few / sizeof *locks->few) qsort(at, locks->count, sizeof *at, order_u32);
-    for (size_t i = 1, k; i < locks->count; i++) {
-        uint32_t index = at[i];
-        for (k = i; k && at[k - 1] > index; k--) at[k] = at[k - 1];
-        at[k] = index;
-    }
-}
-
 /* False: any shard may be needed. */
 static bool choose_shards(struct call *calls, size_t count, struct command_locks *locks) {
-    size_t most = 0, chosen = 0;
-    for (size_t i = 0; i < count; i++) most += command_specs(calls[i].command)->any ? calls[i].argc : 0;
-    reserve(locks, most);
-    for (size_t i = 0; i < count; i++) {
-        if (add_shards(&calls[i], locks)) continue;
-        command_chosen(locks);
-        locks->index = locks->few;
-        locks->count = 0;
-        return false;
-    }
-    sort(locks);
-    for (size_t i = 0; i < locks->count; i++)
-        if (i == 0 || locks->index[i] != locks->index[i - 1]) locks->index[chosen++] = locks->index[i];
-    locks->count = chosen;
+    struct shard_set set;
+    uint32_t words = (calls->node->shard_count + 63) / 64;
+    memset(set.bits, 0, words * sizeof *set.bits);
+    set.count = 0;
+    for (size_t i = 0; i < count; i++)
+        if (!add_shards(&calls[i], &set)) return false;
+    reserve(locks, set.count);
+    for (uint32_t word = 0; word < words; word++)
+        for (uint64_t rest = set.bits[word]; rest; rest &= rest - 1) locks->index[locks->count++] = word * 64 + (uint32_t)__builtin_ctzll(rest);
     return true;
+}
+
+#define FETCHED_TOGETHER 32U
+
+/* Prefetches the keys of a call whose shards are locked, so that their cache misses overlap. */
+static OUTLINED void prefetch(const struct call *call) {
+    const struct description *d = call->description;
+    struct shard *const *shards = call->node->shards;
+    bool writes = call->command->flags & COMMAND_WRITE;
+    if (!d || !d->made || !d->keys || call->holds_every_shard || !prefetch_pays(shards[d->at->shard], call->node->shard_count)) return;
+    for (const struct key_use *from = d->at, *end; from < d->at + d->keys; from = end) {
+        const void *keys[FETCHED_TOGETHER];
+        size_t found = 0;
+        end = from + min_u64(FETCHED_TOGETHER, (size_t)(d->at + d->keys - from));
+        for (const struct key_use *use = from; use < end; use++) shard_expect_held(shards[use->shard], use->ref.hash, writes);
+        for (const struct key_use *use = from; use < end; use++) found += !!(keys[found] = shard_guess(shards[use->shard], use->ref, writes));
+        prefetch_keys(shards[from->shard], keys, found);
+    }
 }
 
 /* A command on the whole key space needs all shards. */
@@ -160,6 +176,7 @@ static INLINED bool lock(struct call *calls, size_t count, bool group, struct co
         command_chosen(locks);
         return false;
     }
+    if (!group && unlikely(locks->count > 1)) prefetch(calls);
     locks->lock_count = lock_count_of(calls->node, locks);
     if (flags & COMMAND_WRITE || (group && flags & COMMAND_SCRIPT)) hold_clock(calls, locks, group);
     if (group && flags & COMMAND_SCRIPT && calls->node->keeper) keeper_script_writes(calls->node->keeper, locks->index, locks->count);
@@ -208,14 +225,32 @@ struct bytes call_new_name(const struct call *call, struct bytes key) {
     return call->has_stored_names ? key : names_add(call_names(call), call->database, key);
 }
 
+static bool is_located_as(const struct call *call, const struct key_use *use, struct bytes key) {
+    return key.data && use->ref.name.data == key.data && use->ref.name.len == key.len && !call->database;
+}
+
+/* Tries the key after the last one that was found, that one, and the first. */
+static const struct key_use *located_use(const struct call *call, struct bytes key) {
+    struct description *d = call->description;
+    if (!d || !d->made) return NULL;
+    const size_t tries[] = {d->last_found + 1, d->last_found, 0};
+    for (size_t i = 0; i < sizeof tries / sizeof *tries; i++)
+        if (tries[i] < d->keys && is_located_as(call, &d->at[tries[i]], key)) return &d->at[d->last_found = tries[i]];
+    return NULL;
+}
+
 static OUTLINED struct shard *locate_anew(const struct call *call, struct bytes key, struct key_ref *ref) {
-    uint32_t index = is_first(call, key) || is_first_elsewhere(call, key) ? call->first_shard : call_shard_of(call, key, ref);
+    const struct key_use *use = located_use(call, key);
+    if (use) *ref = use->ref;
+    uint32_t index = use ? use->shard : is_first(call, key) || is_first_elsewhere(call, key) ? call->first_shard : call_shard_of(call, key, ref);
     return call->shown ? ask_shown(call, index, ref->hash) : call->node->shards[index];
 }
 
 static INLINED struct shard *locate(const struct call *call, struct bytes key, struct key_ref *ref) {
     *ref = call->first_ref;
-    return likely(is_first(call, key) && !call->shown) ? call->node->shards[call->first_shard] : locate_anew(call, key, ref);
+    if (unlikely(!is_first(call, key) || call->shown)) return locate_anew(call, key, ref);
+    if (call->description) call->description->last_found = 0;
+    return call->node->shards[call->first_shard];
 }
 
 struct place call_locate(const struct call *call, struct bytes key) {
@@ -308,6 +343,7 @@ uint32_t use_shard(const struct call *call, const struct key_use *use, struct ke
         struct call other = call_in(call, databases_stored(&call->node->databases, use->database));
         return call_shard_of(&other, key, ref);
     }
+    if (is_located_as(call, use, key)) return *ref = use->ref, use->shard;
     *ref = call->first_ref;
     return is_first(call, key) || is_first_elsewhere(call, key) ? call->first_shard : call_shard_of(call, key, ref);
 }

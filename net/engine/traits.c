@@ -12,12 +12,14 @@ static struct bytes next_word(const char **text) {
 
 /* `follows`: from the other fields of the row. Families of Redis have no traits of their own. */
 static bool has_trait(const struct command *c, const char *mark, const char *name, bool follows) {
-    char wanted[64];
     const char *text = c->traits;
     follows = follows && c->handler;
-    snprintf(wanted, sizeof wanted, "%s%s%s", follows ? "-" : "", mark, name);
-    for (struct bytes word; (word = next_word(&text)).len;)
-        if (bytes_equal(word, bytes_str(wanted))) return !follows;
+    size_t before = follows + strlen(mark), len = strlen(name);
+    for (const char *at = text; (at = strstr(at, name)); at += len) {
+        const char *word = (size_t)(at - text) >= before ? at - before : NULL;
+        bool is_whole = word && (word == text || word[-1] == ' ') && (!at[len] || at[len] == ' ');
+        if (is_whole && (!follows || *word == '-') && (!*mark || at[-1] == *mark)) return !follows;
+    }
     return follows;
 }
 

@@ -8,6 +8,7 @@
 #include <lz4.h>
 #include <sodium.h>
 
+#include "core/aead.h"
 #include "core/bytes.h"
 #include "core/compress.h"
 #include "core/mem.h"
@@ -20,7 +21,6 @@ static const uint8_t FLAG_OF[] = {[CODEC_NONE] = 0, [CODEC_LZ4] = FLAG_LZ4, [COD
 #define CRC_BYTES 4u
 #define SAMPLES 8u
 #define SAMPLE_BYTES 16384u
-#define SEAL_BYTES crypto_aead_xchacha20poly1305_ietf_ABYTES
 #define RATIO_MAX 255u /* LZ4 never compresses better than this, and Zstandard is not allowed to */
 _Static_assert(CRC_AT + CRC_BYTES == OBJECT_FIXED_BYTES, "the parts of the fixed part");
 
@@ -94,10 +94,10 @@ static enum object_codec put_body(enum object_kind kind, struct bytes plain, str
 static void seal(struct buf *out, size_t start, size_t body_at, const uint8_t nonce[OBJECT_NONCE_BYTES], const uint8_t *key) {
     uint8_t full[crypto_aead_xchacha20poly1305_ietf_NPUBBYTES];
     seal_nonce(nonce, full);
-    buf_reserve(out, SEAL_BYTES);
+    buf_reserve(out, AEAD_MAC_BYTES);
     uint8_t *body = out->data + body_at;
-    crypto_aead_xchacha20poly1305_ietf_encrypt(body, NULL, body, out->len - body_at, out->data + start, body_at - start, NULL, full, key);
-    out->len += SEAL_BYTES;
+    aead_seal((struct aead){key, full, bytes_of(out->data + start, body_at - start)}, bytes_of(body, out->len - body_at), body);
+    out->len += AEAD_MAC_BYTES;
 }
 
 bool object_compresses_well(struct bytes plain) {
@@ -134,7 +134,7 @@ static void end_object(enum object_kind kind, const uint8_t nonce[OBJECT_NONCE_B
     put_le(fixed + CLUSTER_AT, keys->tag, 8);
     memcpy(fixed + OBJECT_NONCE_AT, nonce, OBJECT_NONCE_BYTES);
     put_le(fixed + HEAD_AT, head.len, 4);
-    put_le(fixed + BODY_AT, body_bytes + (sealed ? SEAL_BYTES : 0), 8);
+    put_le(fixed + BODY_AT, body_bytes + (sealed ? AEAD_MAC_BYTES : 0), 8);
     put_le(fixed + PLAIN_AT, plain_bytes, 8);
     put_le(fixed + CRC_AT, crc32c(crc32c(0, bytes_of(fixed, CRC_AT)), head), CRC_BYTES);
     memcpy(out->data + start, fixed, sizeof fixed);
@@ -187,12 +187,12 @@ enum status object_read_head(struct bytes bytes, const struct keyring *keys, str
 
 static enum status unseal(const struct object *o, struct bytes before, struct bytes body, const struct keyring *keys, struct buf *out) {
     uint8_t nonce[crypto_aead_xchacha20poly1305_ietf_NPUBBYTES];
-    if (body.len < SEAL_BYTES) return STATUS_ERR_MALFORMED;
+    if (body.len < AEAD_MAC_BYTES) return STATUS_ERR_MALFORMED;
     seal_nonce(o->nonce, nonce);
     buf_reserve(out, body.len);
     for (uint32_t i = 0; keys && i < keys->count; i++)
-        if (crypto_aead_xchacha20poly1305_ietf_decrypt(out->data, NULL, NULL, body.data, body.len, before.data, before.len, nonce, keys->key[i]) == 0) {
-            out->len = body.len - SEAL_BYTES;
+        if (aead_open((struct aead){keys->key[i], nonce, before}, body, out->data)) {
+            out->len = body.len - AEAD_MAC_BYTES;
             return STATUS_OK;
         }
     return STATUS_ERR_KEY;

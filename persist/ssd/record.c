@@ -3,6 +3,7 @@
 #include <assert.h>
 #include <sodium.h>
 
+#include "core/aead.h"
 #include "core/big_endian.h"
 #include "persist/crc32c.h"
 
@@ -12,7 +13,6 @@
 #define SEALED (UINT32_C(1) << 31)
 #define CHECK_SEED UINT32_C(0x414e5353)
 #define LABEL_BYTES 18U /* shard, key hash, sum */
-#define MAC_BYTES crypto_aead_xchacha20poly1305_ietf_ABYTES
 
 _Static_assert(PLACE_SLOTS == UINT64_C(1) << (SPILL_PLACE_BITS - OFFSET_BITS - LENGTH_BITS), "a place has room for all three");
 _Static_assert(RECORD_NONCE_BYTES == crypto_aead_xchacha20poly1305_ietf_NPUBBYTES, "the nonce is that of the cipher");
@@ -38,7 +38,7 @@ static uint64_t padded(uint64_t body_bytes) { return place_bytes(code_of(RECORD_
 void record_write(const struct spill_record *record, const struct keyring *keys, const uint8_t nonce[RECORD_NONCE_BYTES], struct buf *out) {
     assert(record->message.len <= RECORD_MESSAGE_BYTES_MAX);
     size_t plain_bytes = LABEL_BYTES + record->message.len, before = keys->count ? RECORD_NONCE_BYTES : 0;
-    size_t body_bytes = before + plain_bytes + (keys->count ? MAC_BYTES : 0), all = padded(body_bytes);
+    size_t body_bytes = before + plain_bytes + (keys->count ? AEAD_MAC_BYTES : 0), all = padded(body_bytes);
     buf_reserve(out, all);
     uint8_t *head = out->data + out->len, *body = head + RECORD_HEAD_BYTES, *plain = body + before;
     put_big_endian(plain, record->shard, 2);
@@ -47,7 +47,7 @@ void record_write(const struct spill_record *record, const struct keyring *keys,
     memcpy(plain + LABEL_BYTES, record->message.data, record->message.len);
     if (keys->count) {
         memcpy(body, nonce, RECORD_NONCE_BYTES);
-        crypto_aead_xchacha20poly1305_ietf_encrypt(plain, NULL, plain, plain_bytes, NULL, 0, NULL, nonce, keys->key[0]);
+        aead_seal((struct aead){.key = keys->key[0], .nonce = nonce}, bytes_of(plain, plain_bytes), plain);
     }
     memset(body + body_bytes, 0, all - RECORD_HEAD_BYTES - body_bytes);
     put_big_endian(head, body_bytes | (keys->count ? SEALED : 0), 4);
@@ -66,10 +66,9 @@ static bool unseal(struct bytes body, const struct keyring *keys, struct buf *pl
     plain->len = 0;
     buf_reserve(plain, body.len);
     for (uint32_t i = 0; i < keys->count; i++) {
-        if (crypto_aead_xchacha20poly1305_ietf_decrypt(plain->data, NULL, NULL, body.data + RECORD_NONCE_BYTES,
-                                                       body.len - RECORD_NONCE_BYTES, NULL, 0, body.data, keys->key[i]) != 0)
-            continue;
-        plain->len = body.len - RECORD_NONCE_BYTES - MAC_BYTES;
+        struct bytes sealed = bytes_of(body.data + RECORD_NONCE_BYTES, body.len - RECORD_NONCE_BYTES);
+        if (!aead_open((struct aead){.key = keys->key[i], .nonce = body.data}, sealed, plain->data)) continue;
+        plain->len = body.len - RECORD_NONCE_BYTES - AEAD_MAC_BYTES;
         return true;
     }
     return false;
@@ -80,7 +79,7 @@ enum status record_read(struct bytes bytes, const struct keyring *keys, struct b
     if (!length || length > bytes.len) return STATUS_ERR_MALFORMED;
     struct bytes body = bytes_of(bytes.data + RECORD_HEAD_BYTES, body_bytes_of(bytes.data));
     bool is_sealed = take_big_endian(bytes.data, 4) & SEALED;
-    if (body.len < LABEL_BYTES + (is_sealed ? RECORD_NONCE_BYTES + MAC_BYTES : 0)) return STATUS_ERR_MALFORMED;
+    if (body.len < LABEL_BYTES + (is_sealed ? RECORD_NONCE_BYTES + AEAD_MAC_BYTES : 0)) return STATUS_ERR_MALFORMED;
     if (crc32c(0, body) != take_big_endian(bytes.data + 8, 4)) return STATUS_ERR_MALFORMED;
     if (is_sealed && !unseal(body, keys, plain)) return STATUS_ERR_KEY;
     if (is_sealed) body = buf_bytes(plain);

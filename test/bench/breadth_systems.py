@@ -148,7 +148,9 @@ def three(stack: contextlib.ExitStack, name: str, served_by: int = 0) -> System:
 
 
 def ordered(stack: contextlib.ExitStack, name: str) -> System:
-    return three(stack, name, served_by=1)
+    system = three(stack, name, served_by=1)
+    system.client.run("LPOP none")  # waits for the sequencer
+    return system
 
 
 def leaf(stack: contextlib.ExitStack, name: str) -> System:
@@ -156,7 +158,7 @@ def leaf(stack: contextlib.ExitStack, name: str) -> System:
     if not is_anneal(name):
         return one(stack, name)
     member = start(stack, name)
-    nodes = [member, start(stack, name, ["--upstream", f"127.0.0.1:{member.port}"])]
+    nodes = [member, start(stack, f"{name}-leaf", join=[member.port])]
     system = System(stack, nodes, nodes[1].port)
     until("the leaf has its member", lambda: system.client.run("DEL x").startswith(b":"))
     return system

@@ -39,6 +39,10 @@ def anneal_memcached(binary):
     return lambda port, folder, join: anneal(binary)(port, folder, join) + ["--port", "0", "--memcached-port", str(port)]
 
 
+def anneal_leaf(binary):
+    return lambda port, folder, join: [binary, "--port", str(port), "--threads", "1", "--upstream", "127.0.0.1:%d" % join[0]]
+
+
 def memcached(binary):
     def command(port, folder, join):
         user = ["-u", "root"] if os.getuid() == 0 else []
@@ -56,6 +60,8 @@ TABLE = {
     "valkey": (["build/conda/valkey/bin/valkey-server", "valkey-server", "build/valkey/usr/bin/valkey-server"], redis_like, "resp"),
     "anneal-memcached": ([ANNEAL], anneal_memcached, "memcache"),
     "anneal-beside-memcached": ([os.environ.get("BESIDE") or ANNEAL], anneal_memcached, "memcache"),
+    "anneal-leaf": ([ANNEAL], anneal_leaf, "resp"),
+    "anneal-beside-leaf": ([os.environ.get("BESIDE") or ANNEAL], anneal_leaf, "resp"),
     "memcached": (["memcached"], memcached, "memcache"),
 }
 

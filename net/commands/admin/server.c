@@ -22,9 +22,16 @@
 
 /* ------------------------------------------------------------------ CONFIG */
 
+/* Most patterns begin with letters, which rule out most names. */
+static bool may_match(struct bytes pattern, const char *name) {
+    for (size_t i = 0; i < pattern.len && (pattern.data[i] | 0x20) >= 'a' && (pattern.data[i] | 0x20) <= 'z'; i++)
+        if ((pattern.data[i] | 0x20) != (name[i] | 0x20)) return false;
+    return true;
+}
+
 static bool is_named(const struct call *call, const char *name) {
     for (size_t i = 2; i < call->argc; i++)
-        if (glob_match(call->argv[i], bytes_str(name), true)) return true;
+        if (may_match(call->argv[i], name) && glob_match(call->argv[i], bytes_str(name), true)) return true;
     return false;
 }
 

@@ -3,6 +3,7 @@
  * Bit 0 is the highest bit of the first byte. Bits behind the end of a string read as 0, and a write there makes the string longer.
  * Commands that only read use the value where it lies. A write counts as one of the whole string, as SETRANGE does: if two nodes set different bits
  * of a string at the same time, the later write wins and the other bit is lost. */
+#include "core/hot.h"
 #include "core/mem.h"
 #include "net/engine/command.h"
 
@@ -117,8 +118,12 @@ static bool clamp(struct range *r, size_t len) {
     return true;
 }
 
-static int64_t count_bytes(const uint8_t *at, const uint8_t *end) {
+static VECTORISED int64_t count_bytes(const uint8_t *at, const uint8_t *end) {
     int64_t count = 0;
+    for (; end - at >= 64; at += 64) {
+#pragma GCC unroll 8
+        for (size_t i = 0; i < 64; i += 8) count += __builtin_popcountll(load_word(at + i));
+    }
     for (; end - at >= 8; at += 8) count += __builtin_popcountll(load_word(at));
     for (; at < end; at++) count += __builtin_popcount(*at);
     return count;
@@ -149,13 +154,25 @@ static void cmd_bitcount(struct call *call) {
     resp_integer(call->out, !reversed && clamp(&range, text.len) ? count_bits(text.data, &range) : 0);
 }
 
-/* Returns the offset of the first such bit in the range, or -1. Words and bytes without one are skipped. */
+typedef uint64_t word_vector __attribute__((vector_size(32)));
+
+/* Returns how many bytes at the front consist of this word, in whole vectors. */
+static VECTORISED size_t skip_words(const uint8_t *data, size_t len, uint64_t word) {
+    size_t at = 0;
+    for (word_vector some[4]; len - at >= sizeof some; at += sizeof some) {
+        for (size_t i = 0; i < 4; i++) memcpy(&some[i], data + at + i * sizeof *some, sizeof *some);
+        word_vector others = (some[0] ^ word) | (some[1] ^ word) | (some[2] ^ word) | (some[3] ^ word);
+        if (others[0] | others[1] | others[2] | others[3]) break;
+    }
+    return at;
+}
+
+/* Returns the offset of the first such bit in the range, or -1. Bytes without one are skipped. */
 static int64_t find_bit(const uint8_t *data, const struct range *r, bool bit) {
     uint64_t skip = bit ? 0 : UINT64_MAX;
     int64_t at = r->first;
     while (at <= r->last) {
-        if (at % 8 == 0)
-            while (r->last - at >= 63 && load_word(data + at / 8) == skip) at += 64;
+        if (at % 8 == 0) at += 8 * (int64_t)skip_words(data + at / 8, (size_t)(r->last - at) / 8, skip);
         if (at > r->last) break;
         uint8_t byte = data[at / 8];
         if (at % 8 == 0 && byte == (uint8_t)skip)
@@ -194,27 +211,32 @@ static void cmd_bitpos(struct call *call) {
 
 enum logic { AND, OR, XOR, NOT, ONE, DIFF, DIFF1, ANDOR, LOGICS };
 
-static uint64_t join(enum logic op, uint64_t a, uint64_t b) { return op == AND ? a & b : op == OR ? a | b : a ^ b; }
+#define JOIN(op, a, b) ((op) == AND ? (a) & (b) : (op) == OR ? (a) | (b) : (a) ^ (b))
 
 /* The shorter of the two strings continues with zeros. */
-static void join_text(enum logic op, struct buf *to, struct bytes from) {
+static VECTORISED void join_text(enum logic op, struct buf *to, struct bytes from) {
     lengthen(to, from.len);
+    uint8_t *data = to->data;
     size_t at = 0;
-    for (; from.len - at >= 8; at += 8) {
-        uint64_t word = join(op, load_word(to->data + at), load_word(from.data + at));
-        memcpy(to->data + at, &word, sizeof word);
+    for (word_vector a, b; from.len - at >= sizeof a; at += sizeof a) {
+        memcpy(&a, data + at, sizeof a);
+        memcpy(&b, from.data + at, sizeof b);
+        a = JOIN(op, a, b);
+        memcpy(data + at, &a, sizeof a);
     }
-    for (; at < from.len; at++) to->data[at] = (uint8_t)join(op, to->data[at], from.data[at]);
-    if (op == AND && to->len > at) memset(to->data + at, 0, to->len - at);
+    for (; at < from.len; at++) data[at] = (uint8_t)JOIN(op, data[at], from.data[at]);
+    if (op == AND && to->len > at) memset(data + at, 0, to->len - at);
 }
 
-static void invert(struct buf *text) {
-    size_t at = 0;
-    for (; text->len - at >= 8; at += 8) {
-        uint64_t word = ~load_word(text->data + at);
-        memcpy(text->data + at, &word, sizeof word);
+static VECTORISED void invert(struct buf *text) {
+    uint8_t *at = text->data;
+    size_t left = text->len;
+    for (word_vector a; left >= sizeof a; at += sizeof a, left -= sizeof a) {
+        memcpy(&a, at, sizeof a);
+        a = ~a;
+        memcpy(at, &a, sizeof a);
     }
-    for (; at < text->len; at++) text->data[at] = (uint8_t)~text->data[at];
+    for (; left; at++, left--) *at = (uint8_t)~*at;
 }
 
 /* Joins the strings from argv[first] on. */

@@ -1,10 +1,11 @@
 /* HyperLogLogs: PFADD, PFCOUNT, PFMERGE. They are strings, in the format of Redis (lattice/values/hll.h).
  *
  * If two nodes add members at the same time, both count: concurrent HyperLogLogs are merged whenever the string is read (lattice/values/type.c).
- * Redis keeps the last count in the string. Here a read never writes. So each thread remembers what it has counted last, by a hash of the
- * string, which takes a twentieth of the time. */
+ * Redis keeps the last count in the string. Here a read never writes. So each thread remembers the last counts of dense strings, by a hash
+ * of the string, which takes a twentieth of the time. */
 #include <math.h>
 
+#include "core/hot.h"
 #include "lattice/values/hash.h"
 #include "net/engine/command.h"
 
@@ -62,15 +63,18 @@ static double share_of_empty(double x) {
     return sum;
 }
 
-static int64_t estimate(const struct hll_registers *registers) {
+static int64_t estimate_by(const struct hll_ranks *ranks) {
     const double m = HLL_REGISTERS, alpha = 0.721347520444481703680; /* 1 / (2 ln 2) */
-    uint32_t with[4][HLL_RANK_MAX + 1] = {{0}}; /* four tables, so that equal neighbours need not wait for each other */
-    for (unsigned i = 0; i < HLL_REGISTERS; i++) with[i % 4][registers->rank[i]]++;
-    for (unsigned rank = 0; rank <= HLL_RANK_MAX; rank++) with[0][rank] += with[1][rank] + with[2][rank] + with[3][rank];
-    double sum = m * share_of_full((m - with[0][RANK_TOP]) / m);
-    for (unsigned rank = RANK_TOP - 1; rank; rank--) sum = (sum + with[0][rank]) * 0.5;
-    sum += m * share_of_empty(with[0][0] / m);
+    double sum = m * share_of_full((m - ranks->with[RANK_TOP]) / m);
+    for (unsigned rank = RANK_TOP - 1; rank; rank--) sum = (sum + ranks->with[rank]) * 0.5;
+    sum += m * share_of_empty(ranks->with[0] / m);
     return llroundl((long double)(alpha * m * m / sum));
+}
+
+static int64_t estimate(const struct hll_registers *registers) {
+    struct hll_ranks ranks;
+    hll_count_ranks(registers, &ranks);
+    return estimate_by(&ranks);
 }
 
 /* ------------------------------------------------------------------ commands */
@@ -202,15 +206,23 @@ static int64_t *count_of(const struct call *call, struct bytes text, bool *known
     return &counts[at].count;
 }
 
-static void count_one(struct call *call, struct bytes text) {
+static OUTLINED int64_t count_dense(struct bytes text) {
     struct hll_registers registers = {0};
+    return hll_join(&registers, text) ? estimate(&registers) : -1;
+}
+
+static void count_one(struct call *call, struct bytes text) {
+    struct hll_ranks ranks;
     bool known;
-    int64_t *count = count_of(call, text, &known);
-    if (!known) *count = hll_join(&registers, text) ? estimate(&registers) : -1;
-    if (*count < 0)
-        reply_corrupted(call);
-    else
+    if (hll_is_dense(text)) {
+        int64_t *count = count_of(call, text, &known);
+        if (!known) *count = count_dense(text);
         resp_integer(call->out, *count);
+    } else if (hll_count_sparse(text, &ranks)) {
+        resp_integer(call->out, estimate_by(&ranks));
+    } else {
+        reply_corrupted(call);
+    }
 }
 
 static void count_at(struct call *call, struct bytes key) {
@@ -223,11 +235,15 @@ static void count_at(struct call *call, struct bytes key) {
     else count_one(call, text);
 }
 
-static void cmd_pfcount(struct call *call) {
+static OUTLINED void count_union(struct call *call) {
     struct hll_registers all = {0};
     bool dense = false;
+    if (join_all(call, &all, &dense)) resp_integer(call->out, estimate(&all));
+}
+
+static void cmd_pfcount(struct call *call) {
     if (call->argc == 2) count_at(call, call->argv[1]);
-    else if (join_all(call, &all, &dense)) resp_integer(call->out, estimate(&all));
+    else count_union(call);
 }
 
 /* Raises the registers of the destination, which keeps the form that it has, unless a source is dense. False: it is corrupted. */

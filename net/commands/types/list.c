@@ -184,7 +184,8 @@ static void search(const struct place *place, struct bytes text, const struct se
     struct scratch scratch;
     if (!length) return;
     struct walk walk = walk_from(place, s->back ? length : 0, s->back);
-    for (uint64_t i = 0; i < length && i < s->most && left; i++) {
+    for (uint64_t i = 0, others; i < length && i < s->most && left; i += others ? others : 1) {
+        if ((others = order_skip_others(&walk.at, s->back, text))) continue;
         if (!bytes_equal(text_of(place, walk_next(&walk), &scratch), text)) continue;
         if (skip && skip--) continue;
         buf_put(found, &(uint64_t){s->back ? length - 1 - i : i}, sizeof(uint64_t));

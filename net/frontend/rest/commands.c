@@ -67,13 +67,23 @@ static void end_command(struct rest_commands *c, const struct session *s, size_t
 #define DEPTH_MAX 1000U /* requests need 2, but an object as an argument must fail only its own command */
 #define VALUE_BYTES 80U /* yyjson's array while it grows, and the entries of rest_commands */
 
+/* Returns the offset of the quote that ends the string which begins at `start`, or the length of the text. */
+static size_t string_end(struct bytes text, size_t start) {
+    const uint8_t *quote = text.data + start;
+    while ((quote = memchr(quote + 1, '"', (size_t)(text.data + text.len - quote - 1)))) {
+        const uint8_t *escapes = quote;
+        while (escapes[-1] == '\\') escapes--;
+        if ((quote - escapes) % 2 == 0) return (size_t)(quote - text.data);
+    }
+    return text.len;
+}
+
 /* Counts at least as many values as the text has, so that their memory is known in advance. SIZE_MAX: they are nested too deeply. */
 static size_t count_values(struct bytes text) {
     size_t values = 1, depth = 0;
     for (size_t at = 0; at < text.len; at++) {
         uint8_t c = text.data[at];
-        if (c == '"')
-            for (at++; at < text.len && text.data[at] != '"';) at += text.data[at] == '\\' ? 2 : 1;
+        if (c == '"') at = string_end(text, at);
         if ((c == '[' || c == '{') && ++depth > DEPTH_MAX) return SIZE_MAX;
         depth -= depth && (c == ']' || c == '}');
         values += c == '[' || c == '{' || c == ',' || c == ':';

@@ -13,6 +13,20 @@
 
 static bool is_plain(uint8_t byte) { return byte >= 0x20 && byte < 0x80 && byte != '"' && byte != '\\'; }
 
+/* Returns how many plain bytes are at the front. Bytes beyond ASCII are negative, so one comparison finds them and the control codes. */
+static size_t plain_prefix(struct bytes text) {
+    size_t at = 0;
+    for (int8_t some __attribute__((vector_size(16))); text.len - at >= sizeof some; at += sizeof some) {
+        uint64_t others[2];
+        memcpy(&some, text.data + at, sizeof some);
+        some = (some < 0x20) | (some == '"') | (some == '\\');
+        memcpy(others, &some, sizeof others);
+        if (others[0] | others[1]) break;
+    }
+    while (at < text.len && is_plain(text.data[at])) at++;
+    return at;
+}
+
 static void put_escape(struct buf *out, uint8_t byte) {
     static const char HEX[] = "0123456789abcdef";
     char letter = byte == '\n' ? 'n' : byte == '\r' ? 'r' : byte == '\t' ? 't' : (char)byte;
@@ -27,7 +41,8 @@ static void put_text(struct buf *out, struct bytes text) {
     size_t done = 0;
     PUT(out, "\"");
     for (size_t at = 0; at < text.len;) {
-        size_t len = is_plain(text.data[at]) ? 1 : text.data[at] < 0x80 ? 0 : text_read_utf8(bytes_of(text.data + at, text.len - at), NULL);
+        struct bytes rest = bytes_of(text.data + at, text.len - at);
+        size_t len = is_plain(*rest.data) ? plain_prefix(rest) : *rest.data < 0x80 ? 0 : text_read_utf8(rest, NULL);
         at += len;
         if (len) continue;
         resp_put(out, bytes_of(text.data + done, at - done));

@@ -7,8 +7,6 @@
 #include "net/clients/session.h"
 #include "net/routing/routing.h"
 
-#define NEAR_KEYS 50000u /* a node with fewer keys than this has them in the processor's cache, so prefetching does not help */
-
 /* Pipelines to a list or a stream name one key again and again. Other keys mostly differ at their ends. */
 static bool is_repeated(struct bytes key, struct bytes last) { return key.data[key.len - 1] == last.data[last.len - 1] && bytes_equal(key, last); }
 
@@ -46,7 +44,7 @@ void pipeline_fetch(const struct pipeline *p, struct node *node) {
     const struct node_prefetch beside = node->prefetch;
     size_t found = 0;
     if (unlikely(p->needs_values && p->count > 1)) want_values(p, node);
-    if (!p->count || shard_key_count(node->shards[p->shards[0]]) * node->shard_count < NEAR_KEYS) return;
+    if (!p->count || !prefetch_pays(node->shards[p->shards[0]], node->shard_count)) return;
     for (size_t i = 0; i < p->count; i++)
         if (is_new(p, i)) shard_expect(node->shards[p->shards[i]], p->refs[i].hash, p->writes);
     for (size_t i = 0; beside.arg && i < p->count; i++) beside.expect(beside.arg, p->shards[i], p->refs[i].hash);
