@@ -154,7 +154,8 @@ struct gossip_config {
     struct {
         void (*arriving)(void *self, uint32_t shard);     /* a delta was applied to the shard, which is locked; `deltas` follows */
         void (*deltas)(void *self, struct bytes message); /* the message with these deltas */
-        void (*changed)(void *self, uint32_t shard);      /* an answer to a pull was applied to the shard, which is locked */
+        /* An answer to a pull was applied to the shard, which is locked. merge_listener explains `before`. */
+        void (*changed)(void *self, uint32_t shard, const struct vclock *before);
         bool (*lags)(void *self, uint32_t shard);         /* see keeper_lags */
         void (*flush)(void *self);                        /* see keeper_flush_peers. It needs `lags` and retire.logs */
         void (*resetting)(void *self);                    /* this node was declared gone, and is about to drop its data */

@@ -44,6 +44,29 @@ void replay_write_locked_image(const struct replay *r, uint32_t index, struct bu
     wire_fini(&w);
 }
 
+/* A retired replica's entry changes without a record in the replication log. */
+static bool has_retired_since(const struct replay *r, const struct shard *shard, const struct vclock *since) {
+    VCLOCK_EACH(e, shard_applied(shard))
+        if (replica_is_past(r->replicas, e->replica) && e->counter != vclock_get(since, e->replica)) return true;
+    return false;
+}
+
+bool replay_write_locked_answer(const struct replay *r, uint32_t index, const struct vclock *since, size_t bytes_max, struct buf *out) {
+    struct shard *shard = r->shards[index];
+    const struct shard_summary asker = {.context.applied = *since};
+    struct wire_writer w;
+    struct buf rest = {0};
+    if (shard_answer_reads_all(shard, &asker) || has_retired_since(r, shard, since)) return false;
+    wire_init(&w, r->replicas);
+    wire_u64(&w, index + 1);
+    wire_vclock(&w, since);
+    bool is_whole = shard_write_piece(shard, &w, &asker, &rest, bytes_max) == STATUS_OK && !rest.len;
+    if (is_whole) replay_finish(&w, out);
+    wire_fini(&w);
+    buf_fini(&rest);
+    return is_whole;
+}
+
 static void begin_slices(const struct replay *r, uint32_t index, struct replay_slices *s) {
     *s = (struct replay_slices){.is_begun = true, .holds = r->values && r->values->read ? r->values : NULL};
     if (s->holds) s->holds->hold(s->holds->self, true);
@@ -353,6 +376,34 @@ struct gap {
 static void note_gap(struct replay_gaps *g, uint64_t shard, struct wire_reader delta) {
     struct gap gap = {shard, wire_read_dot(&delta)};
     buf_put(&g->deltas, &gap, sizeof gap);
+}
+
+/* Applying an answer without the writes that it builds on would mark these as seen and removed. */
+static enum status read_answer(const struct replay_sink *s, struct wire_reader *reader) {
+    struct vclock since = {0};
+    uint64_t number = wire_read_u64(reader);
+    wire_read_vclock(reader, &since);
+    enum status status = reader->bad || number < 1 || number > s->to.shard_count ? STATUS_ERR_MALFORMED : STATUS_OK;
+    if (status == STATUS_OK) {
+        shard_lock(s->to.shards[number - 1]);
+        if (!vclock_covers(shard_applied(s->to.shards[number - 1]), &since)) status = STATUS_ERR_GAP;
+        shard_unlock(s->to.shards[number - 1]);
+    }
+    if (status == STATUS_OK) status = apply(s, reader, number, true, NULL);
+    if (status == STATUS_ERR_GAP && s->gaps)
+        VCLOCK_EACH(e, &since) buf_put(&s->gaps->deltas, &(struct gap){number - 1, dot_make(e->replica, e->counter)}, sizeof(struct gap));
+    vclock_fini(&since);
+    return status;
+}
+
+void replay_read_answer(const struct replay_sink *s, struct bytes payload) {
+    struct wire_reader reader;
+    enum status status = wire_open_stored(&reader, payload, s->to.replicas);
+    if (status == STATUS_OK) {
+        status = read_answer(s, &reader);
+        wire_close(&reader);
+    }
+    *(status == STATUS_OK ? &s->counts->messages : status == STATUS_ERR_GAP ? &s->counts->gaps : &s->counts->malformed) += 1;
 }
 
 uint64_t replay_gaps_left(const struct replay_gaps *g, const struct replay *r) {

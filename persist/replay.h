@@ -46,6 +46,9 @@ struct replay {
 };
 #define REPLAY_LONG_BYTES (128U << 20) /* for a node without maxmemory */
 
+/* Appends the shard's writes beyond `since`. False: the replication log does not name them all, or they take more than `bytes_max`. Call
+ * with the shard's lock. */
+bool replay_write_locked_answer(const struct replay *r, uint32_t shard, const struct vclock *since, size_t bytes_max, struct buf *out);
 /* Appends an image of the shard. `applied`, if not NULL, is set to the writes that it contains. Call with the shard's lock. */
 void replay_write_locked_image(const struct replay *r, uint32_t shard, struct buf *out, struct vclock *applied);
 
@@ -134,6 +137,7 @@ struct replay_sink {
 void replay_read_image(const struct replay_sink *s, struct bytes payload);
 /* Reads the next `len` bytes of the text, a part at a time. False: the text is damaged, and its position is unknown. */
 bool replay_read_long_image(const struct replay_sink *s, struct text_reader *text, uint64_t len);
+void replay_read_answer(const struct replay_sink *s, struct bytes payload); /* counts as a message, or as a gap */
 void replay_read_deltas(const struct replay_sink *s, struct bytes payload);
 /* For another reader of deltas: call the first behind a record's first number, and the second behind its deltas. */
 bool replay_has_values(const struct wire_reader *reader, uint64_t first);

@@ -255,7 +255,7 @@ static bool go_on_with_step(struct gossip *g) {
         long_hold_begin(g->config.shards[t->shard], 0);
         shard_take_step(g->config.shards[t->shard], t->step);
         bytes += shard_mem_about(g->config.shards[t->shard]);
-        if (g->config.applied.changed) g->config.applied.changed(g->config.applied.self, t->shard);
+        if (g->config.applied.changed) g->config.applied.changed(g->config.applied.self, t->shard, NULL);
         if (g->config.retire.stepped) g->config.retire.stepped(g->config.applied.self, t->shard);
         long_hold_unlock(g->config.shards[t->shard]);
         shard_view_changed(g, t->shard);

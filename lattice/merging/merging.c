@@ -16,7 +16,7 @@ static struct merge *merge_of(const struct shard *shard) {
 bool shard_is_merging(const struct shard *shard) { return merge_of(shard); }
 
 static void tell_listener(const struct merge *m) {
-    if (m->listener.changed) m->listener.changed(m->listener.arg, m->shard->index);
+    if (m->listener.changed) m->listener.changed(m->listener.arg, m->shard->index, m->before.count ? &m->before : NULL);
 }
 
 static void set_under_way(struct merge *m, bool is) {
@@ -274,6 +274,7 @@ bool merge_is_sliced(const struct merge *m) { return m->is_large && !shard_has_r
 
 enum status merge_begin(struct merge *m, const struct wire_reader *reader, int64_t now_ms) {
     shard_assert_held(m->shard);
+    if (!shard_lacks_values(m->shard)) vclock_replace(&m->before, &m->shard->context.applied);
     enum status status = answer_admit(m->shard, reader, &m->answer, now_ms);
     if (status != STATUS_OK) return status;
     m->shard->paths.pieces += m->pieces;
@@ -301,6 +302,7 @@ void merge_free(struct merge *m) {
     answer_fini(&m->answer);
     shard_summary_fini(&m->asked);
     context_fini(&m->context);
+    vclock_fini(&m->before);
     buf_fini(&m->texts);
     buf_fini(&m->logged);
     buf_fini(&m->uses);

@@ -18,9 +18,10 @@
 
 struct merge;
 
-/* Is called with the shard locked, after merge_begin and after each shard_merge_slice. */
+/* Is called with the shard locked, after merge_begin and after each shard_merge_slice. `before` is what the shard had applied when the
+ * merge began. It is NULL if the merge may change more than the writes beyond that, since it may refill ghosts. */
 struct merge_listener {
-    void (*changed)(void *arg, uint32_t shard); /* may be NULL */
+    void (*changed)(void *arg, uint32_t shard, const struct vclock *before); /* may be NULL */
     void *arg;
 };
 

@@ -8,6 +8,7 @@
 #include "lattice/storage/ranges.h"
 
 struct merge {
+    struct vclock before; /* for the listener; empty: unknown */
     struct unmerged unmerged; /* must be first, since the shard points to it */
     struct shard *shard;
     struct merge_listener listener;

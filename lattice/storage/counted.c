@@ -35,11 +35,15 @@ static void take_count(const uint8_t **at, unsigned state, uint64_t base_clock, 
     if (!(state & COUNTED_LIVE)) increment_reset(out);
 }
 
+static unsigned take_how_many(const uint8_t **at, unsigned state) { return state / COUNTED_ONE ? state / COUNTED_ONE : *(*at)++; }
+
 uint8_t *counted_put(uint8_t *to, const struct element *e, uint64_t base_clock) {
     const struct sibling *s = e->siblings;
     assert(e->increment_count && e->increment_count <= PACKED_COUNTS_MAX);
-    *to++ = (uint8_t)(e->increment_count * COUNTED_ONE | COUNTED_SOME | (element_has_increments(e) ? COUNTED_LIVE : 0) |
+    bool are_few = e->increment_count <= UINT8_MAX / COUNTED_ONE;
+    *to++ = (uint8_t)((are_few ? e->increment_count * COUNTED_ONE : 0) | COUNTED_SOME | (element_has_increments(e) ? COUNTED_LIVE : 0) |
                       (e->sibling_count ? COUNTED_WRITTEN | COUNTED_WRITE : 0));
+    if (!are_few) *to++ = (uint8_t)e->increment_count;
     for (uint32_t i = 0; i < e->increment_count; i++) to = put_count(to, &e->increments[i], base_clock);
     if (!e->sibling_count) return to;
     to = clock_put(varint_put(varint_put(to, dot_replica(s->dot)), dot_counter(s->dot)), s->clock, base_clock);
@@ -51,7 +55,7 @@ __attribute__((flatten)) void counted_view(struct bytes counted, uint64_t base_c
     const uint8_t *at = counted.data;
     unsigned state = *at++;
     uint32_t count = 0;
-    for (unsigned left = state / COUNTED_ONE; left; left--) {
+    for (unsigned left = take_how_many(&at, state); left; left--) {
         take_count(&at, state, base_clock, &view->counts[count]);
         count += view->counts[count].replica != 0;
     }
@@ -68,7 +72,7 @@ __attribute__((flatten)) void counted_view(struct bytes counted, uint64_t base_c
 void counted_drop_if(uint8_t *counted, uint64_t base_clock, bool (*gone)(const struct increment *i, const void *arg), const void *arg) {
     const uint8_t *at = counted + 1;
     unsigned state = *counted & ~(unsigned)(COUNTED_SOME | COUNTED_LIVE);
-    for (unsigned left = state / COUNTED_ONE; left; left--) {
+    for (unsigned left = take_how_many(&at, state); left; left--) {
         struct increment one;
         uint8_t *replica = counted + (at - counted);
         take_count(&at, *counted, base_clock, &one);

@@ -1,6 +1,6 @@
 /* The bytes of an element with increments in a small collection (small.h). They stand where other elements have their value.
  *
- *   counted := state | count* | [replica | counter | clock | value]      `state` says how many counts there are, and what is still valid
+ *   counted := state | [how many] | count* | [replica | counter | clock | value]      `state` says how many counts there are, and what is still valid
  *   count   := replica | gen | n - gen | clock | total | floor_n | [floor]
  *   clock   := milliseconds since the collection's base | clock_rest
  *
@@ -11,14 +11,14 @@
 
 #include "lattice/storage/packed.h"
 
-#define COUNTED_BYTES_MAX (1 + PACKED_COUNTS_MAX * 80 + 24) /* without the value */
+#define COUNTED_BYTES_MAX (2 + PACKED_COUNTS_MAX * 80 + 24) /* without the value */
 
 enum counted_state {
     COUNTED_WRITTEN = 1, /* there are bytes for a write, */
     COUNTED_WRITE = 2,   /* and it is valid */
     COUNTED_SOME = 4,    /* not all counts were removed, */
     COUNTED_LIVE = 8,    /* and some are live. If this is clear, all are reset */
-    COUNTED_ONE = 16,    /* times the number of counts */
+    COUNTED_ONE = 16,    /* times the number of counts; 0: that number needs a byte of its own */
 };
 
 static inline bool counted_live(const uint8_t *counted) { return *counted & (COUNTED_WRITE | COUNTED_LIVE); }

@@ -1,5 +1,5 @@
 /* The packed form of a key or a field: name, value and expiry in a single allocation. Most keys and fields have it. It has
- * room for one write, the increments of up to 8 replicas, and, for a key, one expiry. Example: after SET k v, the key takes
+ * room for one write, the increments of up to 32 replicas, and, for a key, one expiry. Example: after SET k v, the key takes
  * 15 bytes more than name and value.
  *
  *   packed := form | name length | name | expiry | write | counts          the form says which of the last three are there
@@ -23,7 +23,7 @@
 #include "lattice/values/element.h"
 #include "lattice/values/varint.h"
 
-#define PACKED_COUNTS_MAX 8u
+#define PACKED_COUNTS_MAX 32u
 #define PACKED_HASHED_BYTES 1024u /* hashing a value of this length takes as long as a cache miss */
 
 /* The first byte of a key or field. What is removed keeps its bytes for the moment: the item is rewritten without them

@@ -118,18 +118,18 @@ static void keep_deltas(void *self, struct bytes message) {
     struct keeper *keeper = ((struct node *)self)->keeper;
     if (keeper) keeper_deltas(keeper, message);
 }
-static void keep_changed(void *self, uint32_t shard) {
+static void keep_changed(void *self, uint32_t shard, const struct vclock *before) {
     note_code(self, shard);
     struct keeper *keeper = ((struct node *)self)->keeper;
     databases_look(self, shard);
-    if (keeper) keeper_changed(keeper, shard);
+    if (keeper) keeper_changed_since(keeper, shard, before);
 }
 static void finish_merge(struct node *node, uint32_t shard);
 static void remove_void_for_peer(void *self, uint32_t shard);
 /* Not for the store, whose streams come one by one, and so show parts of keys. */
-static void keep_pulled(void *self, uint32_t shard) {
+static void keep_pulled(void *self, uint32_t shard, const struct vclock *before) {
     finish_merge(self, shard);
-    keep_changed(self, shard);
+    keep_changed(self, shard, before);
 }
 static bool log_lags(void *self, uint32_t shard) {
     struct keeper *keeper = ((struct node *)self)->keeper;
@@ -246,7 +246,7 @@ void node_tell_alive(struct node *node) {
 
 void node_reads_shard(void *self, uint32_t shard) {
     gossip_dirty(((struct node *)self)->gossip, shard); /* before clients can read it, for tokens */
-    keep_changed(self, shard);
+    keep_changed(self, shard, NULL);
 }
 void node_read_shard(void *self, uint32_t shard) { gossip_shard_changed(((struct node *)self)->gossip, shard); }
 

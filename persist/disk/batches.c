@@ -15,6 +15,7 @@
  *
  * A delta cannot be read once a script has written to its shard. So the script first reads the earlier writes into the record of the next
  * gather, which takes no system call. Commits then skip the shard until the script ends. */
+#include "core/minmax.h"
 #include "persist/disk/batches.h"
 
 #include <limits.h>
@@ -30,6 +31,7 @@
 /* Guarded by the shard's lock. */
 struct logged {
     uint64_t position; /* own writes up to here are in the journal once the claim has ended */
+    uint64_t gather, before_gather; /* the last gather that has read the shard, counted from 1, and `position` before it */
     struct section claim;
     unsigned tie; /* 0, the lane + 1, or SEVERAL_LANES, which only a gather reads */
     bool has_gap; /* writes before `position` need an image */
@@ -164,6 +166,9 @@ static void read_for_gather(struct keeper *k, uint32_t shard, bool is_script) {
     pthread_mutex_lock(&b->gathered_lock);
     if (!b->has_gathered) replay_deltas_begin(&b->gathered, &k->shards);
     b->has_gathered = true;
+    struct logged *l = &b->logged[shard];
+    if (l->gather != b->gathers + 1) l->before_gather = l->position;
+    l->gather = b->gathers + 1;
     if (!b->is_resetting) read_delta(k, &b->gathered, shard);
     if (is_script) leave_to_gather(b, shard);
     if (is_script && atomic_load(&k->gathering)) atomic_store(&k->has_spanned, true);
@@ -193,6 +198,7 @@ bool batches_end_gather(struct keeper *k) {
     pthread_mutex_lock(&b->gathered_lock);
     bool ends = !atomic_exchange(&k->has_spanned, false), has_any = ends && b->has_gathered && replay_deltas_end(&b->gathered, &message);
     if (ends) b->has_gathered = false;
+    b->gathers += ends;
     pthread_mutex_unlock(&b->gathered_lock);
     if (has_any) journal_give(k->log, RECORD_DELTAS, &message);
     return ends;
@@ -227,6 +233,11 @@ static struct section enter_pass(struct batches *b, unsigned lane) {
     own = sections_enter(&b->passes, lane);
     pthread_mutex_unlock(&b->stop);
     return own;
+}
+
+uint64_t batches_logged(const struct batches *b, uint32_t shard) {
+    const struct logged *l = &b->logged[shard];
+    return l->has_gap ? 0 : l->gather == b->gathers + 1 ? min_u64(l->before_gather, l->position) : l->position;
 }
 
 void batches_set_position(struct batches *b, uint32_t shard, uint64_t position) { b->logged[shard].position = position; }

@@ -17,6 +17,7 @@ struct batches {
     pthread_mutex_t gathered_lock; /* guards the fields below */
     struct replay_deltas gathered; /* the record of the current or next gather */
     bool has_gathered, is_resetting;
+    uint64_t gathers; /* those that have ended */
 };
 
 void batches_init(struct batches *b, uint32_t shard_count);
@@ -39,6 +40,8 @@ void batches_set_resetting(struct batches *b, bool is_resetting); /* also drops 
 /* The functions below also need the shard's lock. */
 bool batches_gather(struct keeper *k, uint32_t shard);       /* false: an image must replace the delta */
 bool batches_skip_script(struct batches *b, uint32_t shard); /* for a half-written shard. False: earlier writes need its image */
+/* Commits are stopped, and the shard is locked. Its own writes up to the result are in the journal. */
+uint64_t batches_logged(const struct batches *b, uint32_t shard);
 void batches_set_position(struct batches *b, uint32_t shard, uint64_t position);
 
 #endif

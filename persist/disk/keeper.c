@@ -85,6 +85,7 @@ void keeper_free(struct keeper *k) {
     batches_fini(&k->batches);
     mem_free((void *)k->changed);
     mem_free((void *)k->arriving);
+    for (uint32_t s = 0; s < k->config.shard_count; s++) vclock_fini(&k->unlogged[s].since);
     mem_free(k->unlogged);
     backlog_fini(&k->backlog);
     pthread_mutex_destroy(&k->pieces);

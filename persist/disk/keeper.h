@@ -3,7 +3,7 @@
  *   anneal-log.N          all writes from clients and from peers; those of a shard are in order
  *   anneal-checkpoint.N   an image of every shard and, without a log, the writes made meanwhile; replaces all logs below N
  *
- * A record is a message of deltas, an image of a shard, a reset (the node has dropped all data and started over), or
+ * A record is a message of deltas, an image of a shard, the writes that a pull has brought, a reset (the node has dropped all data and started over), or
  * the table of cluster members. When a node starts, it merges all records into its shards. So it does no harm to read
  * a record twice. A delta whose predecessor is missing is left out and counted, and peers send
  * the data.
@@ -122,6 +122,9 @@ void keeper_deltas(struct keeper *k, struct bytes message);
  * is logged within a second, or, if each commit is synced, with the next write of a client. If it has a reset of
  * a counter, it precedes any further write. Cheap; call with the shard's lock, so that the image is logged before later writes. */
 void keeper_changed(struct keeper *k, uint32_t shard);
+/* Like keeper_changed, if the change has only added writes beyond `before`. The log then gets these in place of the image, as long as the
+ * replication log names them. NULL: it is any change. */
+void keeper_changed_since(struct keeper *k, uint32_t shard, const struct vclock *before);
 /* True if keeper_flush_peers would leave out changes of the shard. The next keeper_step then logs them. */
 bool keeper_lags(struct keeper *k, uint32_t shard);
 /* Makes the records of peers' writes as durable as the policy demands. It locks no shard. keeper_failure reports an error. */

@@ -24,7 +24,8 @@ uint64_t keeper_file_number(const char *name, const char *what);
 /* The kinds of records. The payload of a header is a line of text (KEEPER_HEADER), that of RECORD_MEMBERS is gossip's
  * table of members. All others are described in replay.h. */
 enum keeper_record {
-    RECORD_HEADER = 1, RECORD_DELTAS, RECORD_IMAGE, RECORD_RESET, RECORD_END, RECORD_MEMBERS, RECORD_PIECE, RECORD_LAST_PIECE, RECORD_KINDS
+    RECORD_HEADER = 1, RECORD_DELTAS, RECORD_IMAGE, RECORD_RESET, RECORD_END, RECORD_MEMBERS, RECORD_PIECE, RECORD_LAST_PIECE,
+    RECORD_ANSWER, RECORD_KINDS
 };
 /* A stored file may have several headers, with rising format levels. A header of an unknown level is refused at any place.
  * Writes go on while a new log begins, so some records may precede its first header. */

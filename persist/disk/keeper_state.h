@@ -20,6 +20,7 @@
 struct unlogged {
     uint64_t resets_merged; /* shard_resets_merged at the last merge */
     bool has_changes;
+    struct vclock since; /* all changes are writes beyond it, and the shard keeps their records. Empty: only an image has the changes */
     atomic_bool has_reset; /* a counter was reset. Later writes must not be logged first (lattice/replication/resets.h) */
 };
 
@@ -141,6 +142,12 @@ void wal_note_checkpoint(struct keeper *k, enum status status);
 enum status temporary_log_start(struct keeper *k);
 enum status temporary_log_name(struct keeper *k);
 void temporary_log_stop(struct keeper *k);
+
+/* answer_records.c. Hold the shard's lock, except for answer_records_write. */
+void answer_records_begin(struct keeper *k, uint32_t index, const struct vclock *before);
+void answer_records_end(struct keeper *k, uint32_t index);
+/* Logs the shard's changes, with commits stopped. False: that takes an image. */
+bool answer_records_write(struct keeper *k, uint32_t index);
 
 /* image_records.c */
 void image_records_give(struct keeper *k, struct journal *to, const struct replay_pieces *pieces, struct buf *piece);

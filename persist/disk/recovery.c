@@ -94,6 +94,9 @@ static bool apply_record(void *arg, uint16_t kind, struct bytes payload) {
     case RECORD_LAST_PIECE:
         replay_read_piece(&r->sink, &r->pieces, payload, kind == RECORD_LAST_PIECE);
         break;
+    case RECORD_ANSWER:
+        replay_read_answer(&r->sink, payload);
+        break;
     case RECORD_DELTAS:
         r->sink.is_causal = r->read.has_hole; /* these records were never synced, so they may be left out */
         replay_read_deltas(&r->sink, payload);

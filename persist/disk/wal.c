@@ -2,7 +2,7 @@
  *
  *   a client writes ----> the shard is dirty --> keeper_commit: the deltas of the thread's dirty shards (batches.c) --> log
  *   a peer writes ------> keeper_deltas: the peer's own message ------------------------------------------------------> log
- *   a pull is answered -> the shard is changed --> within a second: an image of the shard ----------------------------> log
+ *   a pull is answered -> the shard is changed --> within a second: the new writes, or an image of the shard ---------> log
  *
  * A **gather** stops the batches of all threads and logs their writes as one record. It serves whatever needs an order among threads:
  * checkpoints, WAITAOF, images, the backlog, and transactions that overlap.
@@ -43,8 +43,12 @@ static void note_resets(struct keeper *k, uint32_t shard) {
     if (u->has_changes) atomic_store(&u->has_reset, true);
 }
 
-void keeper_changed(struct keeper *k, uint32_t shard) {
+void keeper_changed(struct keeper *k, uint32_t shard) { keeper_changed_since(k, shard, NULL); }
+
+void keeper_changed_since(struct keeper *k, uint32_t shard, const struct vclock *before) {
+    if (!before || !wal_is_on(k)) answer_records_end(k, shard);
     if (!wal_is_on(k)) return;
+    if (before && !k->unlogged[shard].has_changes) answer_records_begin(k, shard, before);
     set_bit(k->changed, &k->any_changed, shard);
     k->unlogged[shard].has_changes = true;
     note_resets(k, shard);
@@ -54,6 +58,7 @@ bool wal_has_changed(struct keeper *k, uint32_t index) { return has_bit(k->chang
 
 void wal_note_imaged(struct keeper *k, uint32_t index) {
     take_bit(k->changed, index);
+    answer_records_end(k, index);
     k->unlogged[index].has_changes = false;
     atomic_store(&k->unlogged[index].has_reset, false);
 }
@@ -81,12 +86,22 @@ static void close_group(struct keeper *k) {
     write_if_full(k);
 }
 
-/* Logs an image of a shard. If that fails, no write is acknowledged. A group is in memory, so one that is too large is split. */
-void wal_log_image(struct keeper *k, uint32_t index) {
+/* A group is in memory, so one that is too large is split. */
+static void split_group(struct keeper *k) {
     if (k->group.is_open && journal_unwritten_bytes(k->log) > wal_unwritten_bytes_max(k)) close_group(k);
+}
+
+/* Logs an image of a shard. If that fails, no write is acknowledged. */
+void wal_log_image(struct keeper *k, uint32_t index) {
+    split_group(k);
     wal_open_group(k);
     enum status status = image_records_write(k, k->log, index);
     if (status != STATUS_OK) wal_set_lost(k, status);
+}
+
+static void log_changes(struct keeper *k, uint32_t index) {
+    split_group(k);
+    if (!answer_records_write(k, index)) wal_log_image(k, index);
 }
 
 /* True if the shard has changes that no record describes yet. */
@@ -105,7 +120,7 @@ bool wal_owes_image(struct keeper *k, uint32_t index) {
 static void log_if_changed(struct keeper *k, uint32_t index) {
     assert(k->batches.is_stopped);
     atomic_store(&k->imaging, index + 1);
-    if (take_bit(k->changed, index) && wal_is_on(k)) wal_log_image(k, index);
+    if (take_bit(k->changed, index) && wal_is_on(k)) log_changes(k, index);
     atomic_store(&k->imaging, 0);
 }
 
@@ -152,8 +167,10 @@ static bool read_dirty_shards(struct keeper *k, bool waits) {
             }
             bool reached = batches_gather(k, index);
             shard_give_back(k->config.shards[index]);
-            if (!reached || changed)
+            if (!reached)
                 wal_log_image(k, index);
+            else if (changed)
+                log_changes(k, index);
             else if (atomic_load(&k->unlogged[index].has_reset))
                 log_if_changed(k, index);
         }
@@ -301,6 +318,7 @@ void keeper_reset(struct keeper *k) {
     for (uint32_t s = 0; s < k->config.shard_count; s++) {
         shard_lock(k->config.shards[s]);
         batches_set_position(&k->batches, s, 0);
+        answer_records_end(k, s);
         shard_unlock(k->config.shards[s]);
     }
     batches_set_resetting(&k->batches, false);
@@ -312,24 +330,30 @@ void keeper_reset(struct keeper *k) {
     } /* commit has recorded the failure, and a new checkpoint will follow */
 }
 
-/* True if the image is left to large_images.c, which also waits for a script without holding up commits. */
-static bool is_for_later(struct shard *shard, bool large_too) {
+/* True if an image is left to large_images.c, which also waits for a script without holding up commits. */
+static bool is_for_later(struct keeper *k, uint32_t index, bool large_too, bool *has_answer) {
+    struct shard *shard = k->config.shards[index];
     bool is = shard_borrow(shard) == LOAN_HALF_WRITTEN || (!large_too && (shard_is_merging(shard) || shard_is_large(shard)));
+    *has_answer = k->unlogged[index].since.count;
     shard_give_back(shard);
     return is;
 }
 
 bool wal_log_changed(struct keeper *k, bool large_too) {
-    bool has_large = false;
+    bool has_large = false, has_answer;
     if (!atomic_exchange(&k->any_changed, false)) return false;
     for (uint32_t at = 0; at < k->config.shard_count; at++) {
         if (!has_bit(k->changed, at)) continue;
-        if (is_for_later(k->config.shards[at], large_too) && wal_is_on(k)) {
+        bool is_later = is_for_later(k, at, large_too, &has_answer) && wal_is_on(k);
+        if (is_later && !has_answer) {
             has_large = true;
             continue;
         }
         batches_stop(&k->batches);
-        log_if_changed(k, at);
+        if (is_later)
+            has_large |= !answer_records_write(k, at);
+        else
+            log_if_changed(k, at);
         wal_gather_locked(k, false);
         batches_resume(&k->batches);
     }
@@ -363,6 +387,7 @@ void wal_follow_feeds(struct keeper *k, bool holds) {
         batches_stop(&k->batches);
         shard_borrow(shard);
         batches_set_position(&k->batches, s, shard_own(shard));
+        answer_records_end(k, s);
         k->unlogged[s].has_changes = false;
         atomic_store(&k->unlogged[s].has_reset, false);
         note_resets(k, s);

@@ -221,7 +221,7 @@ static bool choose_shards(struct directory *d) {
 static bool is_covered(const struct directory *d, const struct file *f) { return d->newest && f->number < d->newest->number; }
 
 static const char *record_name(uint16_t kind) {
-    static const char *const names[] = {"?", "header", "deltas", "image", "reset", "end", "members", "piece", "last piece"};
+    static const char *const names[] = {"?", "header", "deltas", "image", "reset", "end", "members", "piece", "last piece", "answer"};
     return names[kind < RECORD_KINDS ? kind : 0];
 }
 
@@ -267,6 +267,8 @@ static bool take_record(void *arg, uint16_t kind, struct bytes payload) {
         take_image(d, kind, payload);
     else if (kind == RECORD_DELTAS)
         state_deltas(&d->state, payload, &f->tally);
+    else if (kind == RECORD_ANSWER)
+        state_answer(&d->state, payload, &f->tally);
     else if (kind == RECORD_MEMBERS)
         past_read_appended(d->state.replicas, payload);
     else if (kind == RECORD_RESET && f->number >= d->covering)
@@ -310,7 +312,7 @@ static void describe(const struct file *f, struct json line, struct buf *text) {
     struct json records = json_add_object(line, "records");
     for (uint16_t k = 1; k < RECORD_KINDS; k++) {
         json_add_number(records, record_name(k), f->records[k]);
-        bool one = k == RECORD_IMAGE || k == RECORD_RESET || k == RECORD_PIECE || k == RECORD_LAST_PIECE;
+        bool one = k == RECORD_IMAGE || k == RECORD_RESET || k == RECORD_PIECE || k == RECORD_LAST_PIECE || k == RECORD_ANSWER;
         if (k != RECORD_HEADER && k != RECORD_END && f->records[k])
             buf_printf(text, ", %" PRIu64 " %s%s", f->records[k], record_name(k), one ? "s" : "");
     }

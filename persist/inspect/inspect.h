@@ -80,6 +80,7 @@ void state_fini(struct state *s); /* does not free the replicas */
 void state_reset(struct state *s);
 void state_image(struct state *s, struct bytes payload, struct tally *tally);
 void state_piece(struct state *s, struct bytes payload, bool last, struct tally *tally);
+void state_answer(struct state *s, struct bytes payload, struct tally *tally);
 void state_deltas(struct state *s, struct bytes payload, struct tally *tally);
 struct replay state_replay(const struct state *s);
 /* The shard of an image. False if the message is no image. */

@@ -79,6 +79,14 @@ void state_piece(struct state *s, struct bytes payload, bool last, struct tally 
     read_image(s, payload, last ? LAST_PIECE : PIECE, tally);
 }
 
+void state_answer(struct state *s, struct bytes payload, struct tally *tally) {
+    struct replay_counts counts = {0};
+    replay_read_answer(&(struct replay_sink){.to = state_replay(s), .now_ms = s->now_ms, .counts = &counts}, payload);
+    tally->messages += counts.messages;
+    tally->gaps += counts.gaps;
+    tally->malformed += counts.malformed;
+}
+
 bool state_image_shard(const struct state *s, struct bytes payload, uint32_t *shard) {
     struct wire_reader reader;
     if (wire_open_stored(&reader, payload, s->replicas) != STATUS_OK) return false;

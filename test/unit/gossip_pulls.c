@@ -5,7 +5,7 @@ static uint64_t in_store;
 static bool disk_works;
 static uint64_t stored(void *self, uint32_t shard) { return (void)self, (void)shard, in_store; }
 static bool is_durable(void *self) { return (void)self, disk_works; }
-static void on_changed(void *self, uint32_t shard) { (void)self, show_next(), append("changed %u", shard); }
+static void on_changed(void *self, uint32_t shard, const struct vclock *before) { (void)self, (void)before, show_next(), append("changed %u", shard); }
 static bool remembers(uint32_t s) { return shard_remembers(shard_of('m', s)); }
 
 /* The peer's answer to the node's last pull of a shard. */

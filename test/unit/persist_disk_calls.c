@@ -70,7 +70,7 @@ static void on_close(void *self, int file) {
 }
 
 static enum status on_append(void *self, int file, struct bytes bytes) {
-    static const char *const kinds[] = {" ?", " header", " deltas", " image", " reset", " end", " members", " piece", " last-piece"};
+    static const char *const kinds[] = {" ?", " header", " deltas", " image", " reset", " end", " members", " piece", " last-piece", " answer"};
     char records[256] = "";
     for (const uint8_t *at = bytes.data; at + JOURNAL_HEADER_BYTES <= bytes.data + bytes.len && !memcmp(at, "ANRL", 4) && strlen(records) < 200;) {
         strcat(records, kinds[at[8] < RECORD_KINDS ? at[8] : 0]);
