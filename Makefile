@@ -7,7 +7,10 @@ CC       = $(or $(realpath $(OWN_GCC)/bin/gcc),cc)
 endif
 is_recent = printf '\043if __GNUC__ < 16 && __clang_major__ < 22\n\043error\n\043endif\n' | $(1) -E - >/dev/null 2>&1
 BUILD   ?= build
-# make run, make demo and make test set QUICK_BUILD, which halves the time to compile. TUNED=1 gives them the build of all other targets.
+# make run, make demo and make test set QUICK_BUILD, which halves the time to compile. TUNED=1 gives any target the build that is shipped.
+ifneq ($(filter deb image bench%,$(MAKECMDGOALS)),)
+export TUNED ?= 1
+endif
 ifneq ($(QUICK_BUILD),)
 # With -Og, gcc refuses the inlining that xxHash forces.
 OPT     ?= -Og -DXXH_NO_INLINE_HINTS=1
@@ -82,7 +85,9 @@ RAFT    ?= $(NNG)
 RAFT_ROOT = $(patsubst %/include/raft.h,%,$(firstword $(wildcard $(RAFT)/include/raft.h $(RAFT)/usr/include/raft.h)))
 RAFT_FILE = $(call once,RAFT_FILE,$(or $(call library_file,$(RAFT_ROOT),libraft.a),$(call library_file,$(RAFT_ROOT),libraft.so)))
 
-OBJ     := $(BUILD)/$(if $(QUICK_BUILD),quick,obj)
+# The shipped build is guided by a profile, for which an instrumented server is built and run first.
+IS_GUIDED := $(if $(QUICK_BUILD)$(IS_CHECKED)$(findstring clang,$(CC)),,$(TUNED))
+OBJ     := $(BUILD)/$(if $(QUICK_BUILD),quick,$(if $(IS_GUIDED),tuned,obj))
 obj     = $(patsubst %.c,$(OBJ)/%.o,$(1))
 sources = $(sort $(shell find $(1) -name '*.c'))
 CORE    := $(call sources,core)
@@ -94,14 +99,22 @@ NODE    := $(sort $(GOSSIP) $(PERSIST) $(filter-out net/main/main.c net/package/
 # What serves clients is optimised as a whole when the server is linked: 6 to 9 % fewer instructions a command. Everything else links
 # the same objects the ordinary way, which is quicker. LTO= does so for the server, too.
 LTO     ?= $(if $(SAN)$(IS_CHECKED)$(findstring clang,$(CC)),,-flto=auto)
-SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands engine node reply routing script $(addprefix frontend/,memcached resp rest server)) \
-           gossip/gossip.c gossip/members/time.c gossip/services/acks.c gossip/services/written.c persist/disk/keeper.c persist/disk/wal.c
+SERVING := core/% lattice/% $(patsubst %,net/%/%,clients commands engine leaf node ordered reply routing script $(addprefix frontend/,memcached resp rest server)) \
+           gossip/gossip.c gossip/members/time.c gossip/services/acks.c gossip/services/written.c persist/disk/keeper.c persist/disk/wal.c \
+           $(patsubst %,gossip/replication/%.c,agree apply publish stable)
 # On x86-64, gcc clears a struct with rep stos, which takes longer to start than vector stores take in all.
 CLEARING = $(call once,CLEARING,$(if $(findstring x86_64,$(shell $(CC) -dumpmachine)),-mmemset-strategy=vector_loop:512:noalign$(comma)libcall:-1:noalign))
 WHOLE    = $(if $(LTO),$(LTO) -fno-plt $(if $(findstring clang,$(CC)),,$(CLEARING)))
-$(call obj,$(filter $(SERVING),$(NODE))): CFLAGS += $(if $(LTO),$(WHOLE) -ffat-lto-objects)
+$(call obj,$(filter $(SERVING),$(NODE))): private CFLAGS += $(if $(LTO),$(WHOLE) -ffat-lto-objects)
 # Some linkers lose a wrapper in that step.
-$(call obj,net/script/strings.c): CFLAGS += -fno-lto
+$(call obj,net/script/strings.c): private CFLAGS += -fno-lto
+
+# Code that the training does not reach is optimised as without a profile. The instrumented build gives the warnings, since those of the
+# guided one would depend on the profile.
+TRAINING := $(BUILD)/training
+GUIDED  := $(if $(IS_GUIDED),$(filter $(SERVING),$(NODE)))
+$(call obj,$(GUIDED)): private CFLAGS += -fprofile-use=$(TRAINING)/$*.gcda -fprofile-partial-training -fprofile-correction -w
+$(call obj,$(GUIDED)): | $(TRAINING)/profile
 
 # Precompiled headers of libc save a fifth of the time to compile. Builds with LTO go without them, and so show a missing include.
 PRECOMPILES := $(and $(if $(LTO),,yes),$(filter cc gcc,$(notdir $(firstword $(CC)))))
@@ -120,7 +133,7 @@ help: ## list the common targets
 help-all: ## list all targets in groups, with their variables
 	@sed -nE 's/^##@ /\n/p; s/^([a-z0-9-]+):.*## ([^;]*)(; (.*))?/  \1\t\2\n\t  \4/p' $(HELP_FILES) | expand -t 22 | sed '1d; /^  *$$/d'
 
-programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the tuned server and the inspector, and install no packages (the default); NNG=prefix
+programs: $(BUILD)/anneal-server $(BUILD)/anneal-inspect ## build the optimised server and the inspector, and install no packages (the default); NNG=prefix TUNED=1
 
 # $(call provide,PACKAGES) installs these and all that the server needs.
 provide = mkdir -p build && sh net/package/deps/packages.sh $(SERVER_PACKAGES) $(1) && \
@@ -173,7 +186,7 @@ $(OBJ)/%.o: %.c | libraries $(if $(PRECOMPILES),$(OBJ)/libc.h)
 	$(call run,$(CC) $<)$(CC) $(CFLAGS) $(LIBC_HEADER) $(PKG_CFLAGS) $(NNG_CFLAGS) -c $< -o $@
 
 .SECONDARY:
-# The quick and the tuned build make the same programs. This file changes with the kind of build, so that they are linked again.
+# All kinds of build make the same programs. This file changes with the kind of build, so that they are linked again.
 KIND := $(BUILD)/kind
 $(KIND): $(if $(filter $(OBJ),$(shell cat $(KIND) 2>/dev/null)),,always)
 	@mkdir -p $(@D) && echo $(OBJ) >$@
@@ -183,10 +196,21 @@ $(BUILD)/anneal-server: $(call obj,$(NODE) net/main/main.c)
 	$(call run,link $@)$(CC) $(OPT) $(WHOLE) $(filter-out -fno-lto,$(LDFLAGS)) $(filter %.o,$^) \
 	    -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
 
+$(TRAINING)/%.o: %.c | libraries nng-library raft-library
+	@mkdir -p $(@D)
+	$(call run,$(CC) $< for training)$(CC) $(CFLAGS) -fprofile-generate -fprofile-update=single $(PKG_CFLAGS) $(NNG_CFLAGS) -c $< -o $@
+
+$(TRAINING)/anneal-server: $(patsubst %.c,$(TRAINING)/%.o,$(GUIDED)) $(call obj,$(filter-out $(GUIDED),$(NODE)) net/main/main.c)
+	$(call run,link $@)$(CC) $(LDFLAGS) -fprofile-generate $^ -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
+
+$(TRAINING)/profile: $(TRAINING)/anneal-server net/package/train.sh net/package/training.txt
+	@sh net/package/deps/packages.sh redis-tools
+	$(call run,training run)find $(TRAINING) -name '*.gcda' -delete && sh net/package/train.sh $< && touch $@
+
 $(BUILD)/anneal-inspect: $(call obj,$(PERSIST) $(INSPECT))
 	$(call run,link $@)$(CC) $(LDFLAGS) $(filter %.o,$^) -o $@ $(CURL_LIBS) $(LDLIBS)
 
 include test/programs.mk test/tests.mk test/bench/bench.mk net/package/package.mk
 
 .PHONY: help programs program-deps run demo test clean libraries nng-library raft-library help-all always
--include $(shell find $(OBJ) $(COUNTED)/obj $(FUZZ)/obj -name '*.d' 2>/dev/null)
+-include $(shell find $(OBJ) $(if $(IS_GUIDED),$(TRAINING)) $(COUNTED)/obj $(FUZZ)/obj -name '*.d' 2>/dev/null)

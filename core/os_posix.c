@@ -14,17 +14,21 @@
 #include <sys/utsname.h>
 #include <unistd.h>
 
+#include "core/clock_posix.h"
 #include "core/file_posix.h"
+#include "core/sampled.h"
 
 /* ----------------------------------------------------------------- process */
 
-static uint64_t rss_bytes(void) {
+static uint64_t read_rss_bytes(void) {
     FILE *f = fopen("/proc/self/statm", "re");
     unsigned long long pages = 0;
     if (f && fscanf(f, "%*u %llu", &pages) != 1) pages = 0;
     if (f) fclose(f);
     return pages * (uint64_t)sysconf(_SC_PAGESIZE);
 }
+
+static uint64_t rss_bytes(void) { return SAMPLED(read_rss_bytes(), os_mono_us()); }
 
 static char os_name[3 * sizeof ((struct utsname *)NULL)->release];
 

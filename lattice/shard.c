@@ -8,6 +8,7 @@
 #include "core/patient.h"
 #include "lattice/cache/state.h"
 #include "lattice/cache/unread.h"
+#include "lattice/lazy_flush.h"
 #include "lattice/merging/merging.h"
 
 /* --------------------------------------------------------------- life time */
@@ -31,7 +32,7 @@ struct shard *shard_new(uint32_t index, const struct shard_config *config) {
     return shard;
 }
 
-static void shard_clear(struct shard *shard) {
+static void shard_clear(struct shard *shard, bool is_lazy) {
     if (shard->spill) spill_clear(shard);
     held_fini(shard);
     fields_fini(shard);
@@ -42,14 +43,16 @@ static void shard_clear(struct shard *shard) {
     overtaken_drop(shard);
     reclaim_fini(shard);
     buf_fini(&cache_of(shard)->filled);
+    struct flushed_keys *flushed = is_lazy ? lazy_flush_begin(shard) : NULL;
     storage_clear(shard);
-    assert(shard->account.bytes == 0);
     cache_keys_fini(shard);
     last_deletes_fini(shard);
     buf_fini(&cache_of(shard)->adds);
     revoked_fini(shard);
     heat_fini(&cache_of(shard)->heat, &shard->aside);
     forget_fini(shard);
+    if (flushed) lazy_flush_end(shard, flushed);
+    assert(shard->account.bytes == 0);
     assert(shard->aside.bytes == 0);
     vclock_fini(&cache_of(shard)->elsewhere);
     dot_set_fini(&cache_of(shard)->dots_elsewhere);
@@ -83,7 +86,7 @@ static void tell_shares(struct shard *shard, struct shares now) {
 }
 
 void shard_free(struct shard *shard) {
-    shard_clear(shard);
+    shard_clear(shard, false);
     if (shard->config.total) mem_tell(shard->config.total, shard->told_bytes, 0);
     if (shard->config.total) tell_shares(shard, (struct shares){0});
     watched_free(shard);
@@ -104,7 +107,7 @@ void shard_reset(struct shard *shard, uint32_t self) {
     shard_assert_held(shard);
     shard_finish_merge(shard);
     purges_reset(shard);
-    shard_clear(shard);
+    shard_clear(shard, shard_resets_lazily(shard));
     memset(&shard->keys, 0, sizeof *shard - offsetof(struct shard, keys));
     memset(&replication_of(shard)->log, 0, sizeof(struct shard_replication) - offsetof(struct shard_replication, log));
     memset(&cache_of(shard)->due, 0, sizeof(struct shard_cache) - offsetof(struct shard_cache, due));

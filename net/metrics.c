@@ -9,6 +9,7 @@
 
 #include <stdio.h>
 
+#include "core/sampled.h"
 #include "core/log.h"
 #include "core/version.h"
 #include "gossip/replication/behind.h"
@@ -384,7 +385,7 @@ static void take_human(char text[METRIC_TEXT_BYTES], int64_t bytes) {
 }
 
 static void take_allocator(const struct defrag *defrag, struct snapshot *s) {
-    struct heap_usage heap = defrag ? heap_usage() : (struct heap_usage){0};
+    struct heap_usage heap = defrag ? SAMPLED(heap_usage(), node_now(s->host->node).mono_us) : (struct heap_usage){0};
     s->allocator_allocated = (int64_t)heap.allocated;
     s->allocator_active = (int64_t)heap.active;
     s->allocator_resident = (int64_t)heap.resident;
@@ -658,8 +659,10 @@ static void take_nothing(struct host *h, struct snapshot *s) { (void)h, (void)s;
 
 static void take_keyspace(struct host *h, struct snapshot *s) {
     voter_status_read(host_consensus(h)->voter_table, &s->raft_status);
+    struct database_counts stored[UINT8_MAX + 1] = {0};
+    for (uint32_t i = 0; i < h->node->shard_count; i++) shard_add_counts(h->node->shards[i], stored);
     for (unsigned i = 0; i < config_integer(h->config, OPTION_DATABASES); i++) {
-        s->databases[i] = node_database_counts(h->node, databases_stored(&h->node->databases, i));
+        s->databases[i] = stored[databases_stored(&h->node->databases, i)];
         s->databases[i].keys += s->raft_status.summary.databases[i].keys;
         s->databases[i].expiring += s->raft_status.summary.databases[i].expiring;
     }

@@ -12,6 +12,7 @@
 #include "lattice/merging/merging.h"
 #include "lattice/replication/exchange.h"
 #include "lattice/replication/image.h"
+#include "lattice/values/past.h"
 #include "persist/crc32c.h"
 #include "persist/replay_long.h"
 

@@ -1,15 +1,29 @@
 /* FLUSHALL and FLUSHDB. */
 #include "lattice/cache/writes.h"
+#include "lattice/lazy_flush.h"
 #include "lattice/merging/merging.h"
+
+/* Drops the keys of a shard that is never merged. Its readers get no delta then, but an image, which replaces all their keys. */
+static void reset_keys(struct shard *shard) {
+    struct context context = {0};
+    bool clock_held = replication_of(shard)->clock_held;
+    context_copy(&context, &shard->context);
+    shard_reset(shard, self_of(shard));
+    shard->context = context;
+    vclock_replace(&replication_of(shard)->forgotten, &context.applied);
+    replication_of(shard)->clock_held = clock_held;
+    replication_of(shard)->unlisted = shard_own(shard) + 1;
+}
 
 /* FLUSHALL is one write that carries this shard's context, and so removes all siblings. Increments need floors, which only
  * a DEL of their key carries. So keys with increments are deleted first, one by one. */
 static void flush_context(struct shard *shard, int64_t now_ms) {
     size_t count;
-    struct key **keys = keys_list(shard, &count);
     struct flush *flush = mem_zero(1, sizeof *flush);
     struct buf revocations = {0};
     revoked_copy(shard, &revocations);
+    if (shard_resets_lazily(shard) && !purges_heard(shard->config.purges)) reset_keys(shard);
+    struct key **keys = keys_list(shard, &count);
     if (cache_of(shard)->watched) watched_flush(shard, true);
     for (size_t i = 0; i < count; i++)
         if (key_has_increments(keys[i])) { /* including dead increments: a member may not know of their reset yet */

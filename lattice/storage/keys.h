@@ -43,6 +43,7 @@ struct shard_config {
     struct ties *ties;             /* shared by a node's shards (ties.h), or NULL */
     struct cache_keys *cache_keys; /* shared by a node's shards (cache_keys.h), or NULL */
     bool has_raft_format;          /* see shard_has_raft_format */
+    struct lazy_flushes *lazy_flushes; /* see lazy_flush.h; may be NULL */
 };
 
 /* True for the shard of decided keys, and for trial runs. The Raft leader is the only writer of decided keys, so nothing is merged. The
@@ -124,6 +125,7 @@ struct database_ttls { /* estimates: cache/features.h */
     uint64_t mean_ms, timed_hashes;
 };
 struct database_counts shard_database_counts(const struct shard *shard, unsigned database); /* with evicted keys; needs no lock */
+void shard_add_counts(const struct shard *shard, struct database_counts sums[UINT8_MAX + 1]); /* of each stored database; needs no lock */
 struct keys_at {                                                                            /* a cursor over the keys of all databases */
     const struct base *base;                                                                /* NULL: database 0 */
     size_t slot;

@@ -175,6 +175,16 @@ struct database_counts shard_database_counts(const struct shard *shard, unsigned
                                     without(shown(&shard->timed, &shard->hidden.timed, &shard->evicted.timed), others.expiring)};
 }
 
+void shard_add_counts(const struct shard *shard, struct database_counts sums[UINT8_MAX + 1]) {
+    const struct base *base = __atomic_load_n(&shard->bases, __ATOMIC_ACQUIRE);
+    for (unsigned database = 0;; database = base->database, base = base->next) {
+        struct database_counts counts = shard_database_counts(shard, database);
+        sums[database].keys += counts.keys;
+        sums[database].expiring += counts.expiring;
+        if (!base) return;
+    }
+}
+
 static struct field *small_random(const struct key *key, enum key_type type, struct rng *rng) {
     uint64_t count = key_field_count(key, type);
     size_t at = 0;

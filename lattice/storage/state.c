@@ -63,19 +63,24 @@ void storage_init(struct shard *shard) {
     if (!shard->config.large) shard->config.large = SHARD_LARGE;
 }
 
-void storage_clear(struct shard *shard) {
-    struct key *key;
-    for (struct keys_at at = {0}; (key = keys_next(shard, &at));) {
+size_t storage_free_keys(struct shard *shard, struct keys_at *at, size_t most) {
+    for (struct key *key; most && (key = keys_next(shard, at)); most--) {
         if (form_of(key) == FORM_LOOSE) parts_free(shard, key);
         if (small_has_ttl_index(key)) mem_give(&shard->account, small_ttl_index(key), sizeof(struct ttl_index));
         key_free(shard, key);
     }
+    if (!most) return 0;
+    table_fini(&shard->keys, &shard->account);
+    for (struct base *base = shard->bases; base; base = base->next) table_fini(&base->keys, &shard->account);
+    return most;
+}
+
+void storage_clear(struct shard *shard) {
+    storage_free_keys(shard, &(struct keys_at){0}, SIZE_MAX);
     shard_sweep(shard, SIZE_MAX);
     ghosts_fini(shard);
     field_orders_fini(shard);
-    table_fini(&shard->keys, &shard->account);
     for (struct base *base = shard->bases; base; base = base->next) {
-        table_fini(&base->keys, &shard->account);
         __atomic_store_n(&base->live, 0, __ATOMIC_RELAXED);
         __atomic_store_n(&base->timed, 0, __ATOMIC_RELAXED);
         __atomic_store_n(&base->evicted.keys, 0, __ATOMIC_RELAXED);

@@ -193,6 +193,9 @@ static inline struct table *shard_table(const struct shard *shard, struct bytes 
 }
 struct table *table_make(struct shard *shard, unsigned database);     /* the table for new keys of the database */
 uint64_t shard_key_total(const struct shard *shard);                  /* counts the keys of all databases, including hidden ones */
+/* Frees up to `most` keys without hooks, and their tables after the last one. Returns what is left of `most`. Until that is more than 0, the
+ * shard must have no other use. */
+size_t storage_free_keys(struct shard *shard, struct keys_at *at, size_t most);
 struct key *keys_next(const struct shard *shard, struct keys_at *at); /* as shard_key_next, but also hidden keys */
 /* Returns all keys in an array that the caller frees. Loops that remove keys go backwards, since removing the last item moves no others. */
 struct key **keys_list(const struct shard *shard, size_t *count);

@@ -127,12 +127,18 @@ uint64_t counted_items(struct host *h, enum item_counter which) {
     return sum;
 }
 
-void counted_lookups(struct host_counts *c, uint64_t *hits, uint64_t *misses) {
+void counted_lookups(struct host_counts *c, size_t commands, bool (*is_quick_read)(size_t number), uint64_t *hits, uint64_t *misses) {
     *hits = *misses = 0;
     pthread_mutex_lock(&c->lock);
     for (struct counts *one = fresh(c, c->first); one; one = fresh(c, one->next)) {
         *misses += atomic_load_explicit(&one->looked[0], memory_order_relaxed);
         *hits += atomic_load_explicit(&one->looked[1], memory_order_relaxed);
+        for (size_t i = 0; i < commands; i++) {
+            if (!is_quick_read(i)) continue;
+            uint64_t missed = atomic_load_explicit(&one->of[i].missed, memory_order_relaxed);
+            *misses += missed;
+            *hits += atomic_load_explicit(&one->of[i].calls, memory_order_relaxed) - missed;
+        }
     }
     pthread_mutex_unlock(&c->lock);
 }

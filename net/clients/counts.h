@@ -109,6 +109,7 @@ void host_counts_reset(struct host_counts *c);
 /* Counts an error by its code. `error` begins as a reply does: "-ERR no such key". */
 void count_error_code(struct host_counts *c, struct bytes error);
 /* Only for command_lookups, which adds the quick reads of one key. */
-void counted_lookups(struct host_counts *c, uint64_t *hits, uint64_t *misses);
+/* Quick reads look up one key in each call, and count only those that they miss. */
+void counted_lookups(struct host_counts *c, size_t commands, bool (*is_quick_read)(size_t number), uint64_t *hits, uint64_t *misses);
 
 #endif

@@ -183,6 +183,7 @@ size_t worker_expire(struct worker *w) {
     if (atomic_load(&w->host->loading)) return 0;
     if (w->number == 0) room_shrink(w->host->node);
     if (w->number == 0) node_reclaim(w->host->node, false);
+    if (w->number == 0) lazy_flushes_sweep(&w->host->node->lazy_flushes, SHARD_LARGE);
     if (w->number == 0) room_follow(w->host->node);
     if (w->number == 0) gossip_too_small(w->host->node->gossip, room_is_short(w->host->node));
     int64_t began_us = node_now(w->host->node).mono_us;
@@ -197,7 +198,9 @@ size_t worker_expire(struct worker *w) {
 }
 
 bool worker_is_behind(const struct worker *w) {
-    return !atomic_load(&w->host->loading) && (w->expiry.goes_on || (w->number == 0 && (room_shrinks(w->host->node) || node_has_reclaims(w->host->node))));
+    struct node *node = w->host->node;
+    bool frees = w->number == 0 && (room_shrinks(node) || node_has_reclaims(node) || atomic_load(&node->lazy_flushes.count));
+    return !atomic_load(&w->host->loading) && (w->expiry.goes_on || frees);
 }
 
 void worker_tick(struct worker *w) {

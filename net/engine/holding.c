@@ -1,5 +1,6 @@
 #include "net/engine/holding.h"
 
+#include <assert.h>
 #include <time.h>
 
 #include "lattice/access/loans.h"
@@ -46,6 +47,7 @@ static void tell_log(const struct holding *h, const uint32_t *shards, size_t cou
 static enum held lock_one(struct holding *h, uint32_t shard) {
     struct node *node = h->call->node;
     if (holds(h, shard)) return HELD;
+    assert(h->heavy || !h->writes); /* a confined script has all its shards */
     bool locked = h->heavy ? node_enter_merging(node, shard) : node_try_lock(node, shard);
     if (!locked && !h->heavy) return HELD_NOT;
     if (!locked && !h->writes && !h->waits) return HELD_SLOW;
@@ -61,9 +63,12 @@ static enum held lock_one(struct holding *h, uint32_t shard) {
 static bool begin_writing(struct holding *h) {
     if (h->every) h->writes = true;
     if (h->writes) return true;
-    if (!h->heavy && pthread_mutex_trylock(&h->call->node->growing) != 0) return false;
-    if (h->slow && !h->heavy) node_set_slow_growing(h->call->node, true);
-    h->heavy = h->writes = true;
+    if (!h->heavy && !h->is_confined) {
+        if (pthread_mutex_trylock(&h->call->node->growing) != 0) return false;
+        if (h->slow) node_set_slow_growing(h->call->node, true);
+        h->heavy = true;
+    }
+    h->writes = true;
     tell_log(h, h->shards, h->count);
     for (size_t i = 0; i < h->count; i++) {
         uint64_t tick = shard_tick(h->call->node->shards[h->shards[i]], h->call->now_ms);
@@ -90,7 +95,7 @@ enum held holding_begin(struct holding *h, struct call *call, bool heavy, bool w
     h->every = call->holds_every_shard;
     h->heavy = heavy && !h->every;
     h->waits = waits;
-    h->writes = h->slow = false;
+    h->writes = h->slow = h->is_confined = false;
     h->clock = 0;
     h->count = 0;
     h->backed_up = touching_matters(call);

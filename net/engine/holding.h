@@ -1,14 +1,15 @@
 /* The shards that a script has locked. It keeps them until it ends, so scripts are atomic on their node.
  *
  * First the shards of KEYS are locked. A script may also use keys whose names it makes itself. Their shards are locked when it does, and that
- * must not end in two scripts that wait for each other (node.h has the rules). So there are two ways to run a script:
+ * must not end in two scripts that wait for each other (node.h has the rules). So there are three ways to run a script:
  *
  *   light    It never waits for a shard while it holds one. If it would have to, it begins anew in the other way. That is possible because it
  *            has written nothing yet: its first write takes the lock node->growing, if no other thread has it.
  *   heavy    It takes node->growing before it locks the first shard. Then it may wait for any shard.
+ *   confined It can use no other keys (net/script/confined.h), so it never takes node->growing.
  *
- * So one script that writes runs at a time, as in Redis, and others that only read run beside it. Scripts that wrote the last time begin in the
- * heavy way at once.
+ * So of the scripts that are not confined, one that writes runs at a time, as in Redis. Those that wrote the last time begin in the heavy way at
+ * once.
  *
  * Other clients do not wait for a slow script. Once it says that it is slow (holding_slow), commands that need its shards are set aside, and gossip
  * comes back to them later. In turn, a script that has not written yet is set aside if it needs a shard of a slow one.
@@ -24,6 +25,7 @@ struct holding {
     struct call *call; /* EVAL and its kin */
     bool every;        /* EXEC has locked all shards, and will unlock them */
     bool heavy;        /* this thread has node->growing */
+    bool is_confined;  /* set it after holding_begin */
     bool writes;       /* the script has begun to write */
     bool slow;         /* it has said so */
     bool waits;        /* it may wait for slow scripts: it has a thread of its own */

@@ -278,18 +278,9 @@ static bool reads(const struct call *call, struct bytes key) {
     return !named;
 }
 
-/* Quick reads look up one key in each call, and count only those that they miss. */
-void command_lookups(struct host *h, uint64_t *hits, uint64_t *misses) {
-    struct command_totals *totals = mem_alloc(sizeof *totals);
-    counted_lookups(&h->counts, hits, misses);
-    for (size_t i = 0; i < command_count_all(); i++) {
-        unsigned flags = command_at(i)->flags;
-        if (!(flags & COMMAND_READ) || flags & COMMAND_LOOKS || !command_totals(h, i, totals)) continue;
-        *misses += totals->missed;
-        *hits += totals->calls - totals->missed;
-    }
-    mem_free(totals);
-}
+static bool is_quick_read(size_t number) { return (command_at(number)->flags & (COMMAND_READ | COMMAND_LOOKS)) == COMMAND_READ; }
+
+void command_lookups(struct host *h, uint64_t *hits, uint64_t *misses) { counted_lookups(&h->counts, command_count_all(), is_quick_read, hits, misses); }
 
 /* For keyspace_hits, keyspace_misses, keymiss and cache-keys. For commands without COMMAND_LOOKS this is only called for keys that do not exist. */
 static __attribute__((noinline)) void note_lookup(const struct call *call, struct bytes key, bool found) {

@@ -90,7 +90,7 @@ static void park(struct slices *job, struct call *call, int64_t due_us) {
 }
 
 void slices_pause(struct slices *job, struct call *call) {
-    job->waits_since_us = call->mono_us;
+    job->waits_since_us = job->asks_us = call->mono_us;
     park(job, call, call->mono_us);
 }
 

@@ -8,6 +8,7 @@
 #include <sys/signalfd.h>
 #include <unistd.h>
 
+#include "core/sampled.h"
 #include "core/config_posix.h"
 #include "core/cores_posix.h"
 #include "core/daemon_posix.h"
@@ -154,6 +155,7 @@ static struct process_usage port_usage(void *arg) {
     usage.strangers_ended = peers.strangers_ended;
     return usage;
 }
+static uint64_t port_memory_bytes(void) { return SAMPLED(os_memory_bytes(), os_mono_us()); }
 static void port_traffic(void *arg, struct host_traffic *out) {
     struct server_traffic now = clients_traffic(((struct app *)arg)->clients);
     out->received = now.received;
@@ -253,7 +255,7 @@ static void join(struct app *a, struct load_peers *peers) {
 static bool open_clients(struct app *a) {
     struct host_ports ports = {.kill = port_kill, .shutdown = port_shutdown, .wake = wake_sessions, .rewrite = port_rewrite, .set = port_set,
                                .import_begin = port_import_begin, .import_end = port_import_end, .import_status = port_import_status,
-                               .run = port_run, .usage = port_usage, .traffic = port_traffic, .memory_bytes = os_memory_bytes, .arg = a};
+                               .run = port_run, .usage = port_usage, .traffic = port_traffic, .memory_bytes = port_memory_bytes, .arg = a};
     a->importer = importer_new(&a->host);
     jobs_init(&a->jobs, wake_sessions, a);
     bind_announce_name(a->config);

@@ -1,5 +1,6 @@
 #include "net/node/expire.h"
 
+#include "core/minmax.h"
 #include "gossip/replication/expired.h"
 #include "lattice/expiry/revival.h"
 #include "lattice/merging/merging.h"
@@ -11,6 +12,7 @@
 /* A busy thread calls rarely, so it does more work per call. Otherwise keys would expire faster than they are removed. */
 #define WORK_A_MS 400
 #define SLICE_MOST 65536
+#define DECIDED_SLICE_MOST 8192 /* their steps are long because of the slice itself, which goes through the Raft log */
 #define CATCH_UP_MOST (UINT64_C(1) << 20)
 
 #define EARLY_AT_ONCE_BYTES 8192U                /* bytes freed per hold of a shard's lock */
@@ -79,13 +81,13 @@ void expire_catch_up(struct node *node, uint32_t shard) {
 
 static uint64_t slice_of(const struct expire_round *round, int64_t now_us) {
     int64_t work = round->goes_on ? (now_us - round->paused_us) / 1000 * WORK_A_MS : 0;
-    return work < SLICE ? SLICE : work < SLICE_MOST ? (uint64_t)work : SLICE_MOST;
+    return work < SLICE ? SLICE : (uint64_t)work;
 }
 
 size_t expire_slice(struct node *node, uint32_t first, uint32_t step, struct expire_round *round) {
     struct now now = node_now(node);
     uint32_t shards = first < node->shard_count ? (node->shard_count - first - 1) / step + 1 : 0;
-    uint64_t work = 0, most = slice_of(round, now.mono_us);
+    uint64_t work = 0, most = min_u64(slice_of(round, now.mono_us), shard_has_raft_format(node->shards[0]) ? DECIDED_SLICE_MOST : SLICE_MOST);
     size_t removed = 0;
     for (uint32_t i = 0; i < shards && work < most; i++) {
         uint32_t shard = first + round->next++ % shards * step;

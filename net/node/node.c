@@ -346,7 +346,7 @@ static struct node *make(const struct node_config *config) {
     node->ties = ties_new(node->shards, config->shards, locks_for_ties(node));
     struct shard_config shard = {node->replicas, node->seed, index, config->log_bytes_max / config->shards, true, node->conflicts, &node->memory,
                                  &node->purges, config->large, &node->new_keys, &node->sample, &node->room.heat, node->ties, &node->cache_keys,
-                                 config->has_raft_format};
+                                 config->has_raft_format, config->front && config->has_raft_format ? &config->front->lazy_flushes : NULL};
     node->writes_seen = mem_zero(config->shards, sizeof *node->writes_seen);
     for (uint32_t i = 0; i < config->shards; i++) node->shards[i] = shard_new(i, &shard);
     lanes_init(&node->removals.lanes, REMOVAL_END);
@@ -413,6 +413,7 @@ static void unmake(struct node *node) {
 }
 
 void node_free(struct node *node) {
+    lazy_flushes_sweep(&node->lazy_flushes, SIZE_MAX);
     if (node->mesh) unmake(node->mesh);
     unmake(node);
 }

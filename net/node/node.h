@@ -10,6 +10,7 @@
 #include "core/port.h"
 #include "core/recent.h"
 #include "gossip/gossip.h"
+#include "lattice/lazy_flush.h"
 #include "lattice/invalidation/purges.h"
 #include "lattice/replication/key_sample.h"
 #include "net/node/budget.h"
@@ -72,6 +73,7 @@ struct node {
     atomic_bool slow_growing; /* a slow script has `growing` */
     _Atomic uint64_t *writes_seen; /* for each shard: what node_write_count found last, which stands while a slow script has the shard */
     struct mem_total memory; /* of all shards */
+    struct lazy_flushes lazy_flushes; /* of the decided keys, whose node does no chores while it follows */
     _Atomic uint64_t beside_bytes; /* the part of it that decided keys take, or a leaf's tables */
     _Atomic uint64_t idle_bytes;   /* and the part of idle times (clients/key_uses.h) */
     _Atomic uint64_t staged_bytes; /* of keys that are arriving (routing/transfer/key_transfer.h) */

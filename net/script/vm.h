@@ -90,6 +90,7 @@ uint64_t *vm_random(struct vm *vm); /* the state of math.random */
 /* For the users of a vm: what earlier runs of a function did. Starts as {0}. */
 struct script_history {
     bool writes;         /* it wrote when it ran last */
+    bool is_confined;    /* see net/script/confined.h */
     bool had_dry_run;    /* see commands/admin/dry_run.h */
     bool has_undeclared; /* it has used a key that KEYS lacked, while dry runs were needed */
 };

@@ -16,6 +16,7 @@ for _name in [name for name in os.environ if name.startswith("AWS_")]:
 os.environ.update(AWS_EC2_METADATA_DISABLED="true", AWS_CONFIG_FILE=os.devnull, AWS_SHARED_CREDENTIALS_FILE=os.devnull)
 # nng spins while it closes a socket. With valgrind's usual scheduler, it starves the thread that it waits for.
 CALLGRIND = ["valgrind", "--tool=callgrind", "--fair-sched=yes"]
+AUTHORITY = tempfile.TemporaryDirectory(prefix="anneal-bench-")
 NO_DISK = ["--save", "", "--appendonly", "no"]  # for anneal and Redis alike; a benchmark's own options come later
 REDIS = ["--bind", "127.0.0.1", *NO_DISK, "--repl-diskless-sync-delay", "0"]
 
@@ -24,6 +25,18 @@ def redis_like(binary):
     def command(port, folder, join):
         replica = ["--replicaof", "127.0.0.1 %d" % join[0]] if join else []
         return [binary, "--port", str(port), "--dir", folder] + REDIS + replica
+    return command
+
+
+def redis_sealed(binary):
+    """Clients use plain TCP, and replicas TLS."""
+    def command(port, folder, join):
+        authority = os.path.join(AUTHORITY.name, "both.pem")
+        if not os.path.exists(authority):
+            subprocess.run(["openssl", "req", "-x509", "-subj", "/CN=bench", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes",
+                            "-keyout", authority, "-out", authority], capture_output=True, check=True)
+        files = [word for name in ("key", "cert", "ca-cert") for word in (f"--tls-{name}-file", authority)]
+        return redis_like(binary)(port, folder, [p + 1 for p in join]) + files + ["--tls-port", str(port + 1), "--tls-replication", "yes"]
     return command
 
 
@@ -56,6 +69,7 @@ TABLE = {
     "anneal-beside": ([os.environ.get("BESIDE") or ANNEAL], anneal, "resp"),
     "redis": (["build/conda/redis/bin/redis-server", "redis-server"], redis_like, "resp"),
     "redis-again": (["build/conda/redis/bin/redis-server", "redis-server"], redis_like, "resp"),
+    "redis-tls": (["build/conda/redis/bin/redis-server", "redis-server"], redis_sealed, "resp"),
     "redis-debian": (["redis-server"], redis_like, "resp"),
     "valkey": (["build/conda/valkey/bin/valkey-server", "valkey-server", "build/valkey/usr/bin/valkey-server"], redis_like, "resp"),
     "anneal-memcached": ([ANNEAL], anneal_memcached, "memcache"),

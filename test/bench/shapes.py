@@ -144,7 +144,7 @@ def options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--only", **some_of(list(shapes_data.shapes(1))))
     parser.add_argument("--setups", **some_of(list(SETUPS)))
-    parser.add_argument("--peers", **some_of([*PEERS, "redis-debian", "anneal-beside"]) | {"default": PEERS})
+    parser.add_argument("--peers", **some_of([*PEERS, "redis-tls", "redis-debian", "anneal-beside"]) | {"default": PEERS})
     parser.add_argument("--rounds", type=positive, default=5)
     parser.add_argument("--turns", type=positive, default=2, help="of each command in a round")
     parser.add_argument("--requests", type=positive, default=24000, help="in a turn of most shapes, with pipelines")

@@ -17,6 +17,7 @@
 #include "net/engine/permit.h"
 #include "net/engine/renames.h"
 #include "net/engine/secrets.h"
+#include "net/script/confined.h"
 #include "net/routing/locating/fence.h"
 #include "net/routing/locating/locate.h"
 #include "net/routing/serving/node_session.h"
@@ -90,9 +91,10 @@ static const char *call_command(void *arg, const struct bytes *argv, size_t argc
     const struct command *c = renames_resolve(e->call->session, argv, argc);
     struct session *s = e->call->session;
     const struct name *names = s->names.newest;
+    uint8_t database = e->holding.is_confined ? e->call->database : (uint8_t)session_database(s); /* SWAPDB must not move its keys */
     struct call call = {.node = e->call->node, .command = c, .argv = argv, .argc = argc, .out = reply, .now_ms = e->call->now_ms,
                         .mono_us = e->call->mono_us, .session = s, .in_transaction = true, .in_script = true,
-                        .database = (uint8_t)session_database(s), .reads_only = e->reads_only, .is_full = e->full && !e->holding.writes,
+                        .database = database, .reads_only = e->reads_only, .is_full = e->full && !e->holding.writes,
                         .holding = &e->holding, .no_touch = e->call->no_touch};
     e->call->passes_secret |= secret_is_in(&call);
     if (gate_admit(&call) != GATE_RUN) return NULL;
@@ -422,6 +424,9 @@ static void end_holding(struct execution *e) {
     holding_end(&e->holding);
 }
 
+/* rename-command may give a name to another command. */
+static bool is_confined(const struct call *call, const struct script_run *run) { return run->history->is_confined && !call->session->host->renames; }
+
 /* Runs it once. Returns false if it must begin anew. */
 static bool run_once(struct execution *e, const struct vm_run *described, bool heavy) {
     struct call *call = e->call;
@@ -431,6 +436,7 @@ static bool run_once(struct execution *e, const struct vm_run *described, bool h
     e->first_us = 0;
     e->held = holding_begin(&e->holding, call, heavy, call->session->background);
     if (e->held != HELD) return false;
+    e->holding.is_confined = is_confined(call, e->run);
     if (e->holding.count) locate_keep_rule(call->session->host);
     if (routing_needs_fence(call) && routing_fence_all(call, call, 1) != GATE_RUN) {
         end_holding(e);
@@ -470,7 +476,7 @@ void call_script(struct call *call, const struct script_run *run) {
     }
     if (!is_quick) log_earlier_writes(call);
     struct vm_run described = describe(&e);
-    bool heavy = run->history->writes && !e.reads_only;
+    bool heavy = run->history->writes && !e.reads_only && !is_confined(call, run);
     while (!run_once(&e, &described, heavy)) {
         call->out->len = before;
         heavy = true;
@@ -522,6 +528,15 @@ static bool read_shebang(struct bytes body, struct compiled *c, struct bytes *co
     return true;
 }
 
+static enum command_keys keys_of(struct bytes name) {
+    const struct command *c = command_find(&name, 1);
+    if (!c || c->flags & (COMMAND_FAMILY | COMMAND_EVERY_SHARD)) return TAKES_OTHER_KEYS;
+    const struct key_specs *specs = command_specs(c);
+    if (specs->only) return specs->only == 1 ? TAKES_ONE_KEY : TAKES_OTHER_KEYS;
+    if (bytes_is(name, "time")) return TAKES_NO_KEY;
+    return bytes_is(name, "del") || bytes_is(name, "unlink") || bytes_is(name, "exists") || bytes_is(name, "mget") ? TAKES_ONLY_KEYS : TAKES_OTHER_KEYS;
+}
+
 /* Compiles a text in this thread. NULL: an error was appended. */
 static struct compiled *compile(struct call *call, struct bytes body) {
     struct compiled c = {.function = VM_NO_FUNCTION};
@@ -537,6 +552,7 @@ static struct compiled *compile(struct call *call, struct bytes body) {
     if (c.function == VM_NO_FUNCTION) resp_error(call->out, (const char *)error.data);
     buf_fini(&error);
     if (c.function == VM_NO_FUNCTION) return NULL;
+    c.history.is_confined = script_is_confined(code, keys_of);
     c.script = scripts_add(call->session->host->scripts, body);
     return interpreter_add(call_interpreter(call), &c);
 }

@@ -171,7 +171,7 @@ static void drop_scan(struct session *s, void *state) {
 static const struct wait_reason LISTING = {.name = "keys", .state_bytes = sizeof(struct scan), .in_handler = true, .cancel = drop_scan};
 
 /* Transactions and scripts cannot pause. */
-static bool may_pause(const struct call *call) { return call->session && !call->in_transaction && !call->session->host->front; }
+static bool may_pause(const struct call *call) { return call->session && !call->in_transaction; }
 
 static struct scan resume(struct call *call, uint64_t cursor, const struct scan_options *options) {
     struct scan *kept = may_pause(call) ? wait_state(call->session, &LISTING) : NULL;

@@ -152,6 +152,15 @@ static void *open_client(struct session *s) { return resp_client_new(s); }
 static void close_client(void *client) { resp_client_free(client); }
 static bool take_data(void *client, struct bytes *query, struct buf *out) { return resp_client_data(client, query, out); }
 
+static struct bytes first_key(struct bytes query, bool *may_write) {
+    struct bytes argv[8];
+    size_t at = 0, argc = resp_peek(query, &at, argv, sizeof argv / sizeof *argv);
+    const struct command *command = argc > 1 ? command_find(argv, argc) : NULL;
+    if (!command || !command_specs(command)->any) return (struct bytes){0};
+    *may_write |= command->flags & COMMAND_WRITE;
+    return argv[1];
+}
+
 static size_t argument_bytes(const void *client) {
     const struct resp_client *c = client;
     const struct resp_parser *parser = &c->parser;
@@ -206,7 +215,7 @@ static void *open_as_tls_sentinel(struct session *s) {
     return resp_client_new(s);
 }
 
-#define RESP .close = close_client, .data = take_data, .message = put_message, .bytes = argument_bytes, .too_many = "-ERR max number of clients reached\r\n"
+#define RESP .close = close_client, .data = take_data, .first_key = first_key, .message = put_message, .bytes = argument_bytes, .too_many = "-ERR max number of clients reached\r\n"
 const struct protocol resp_protocol = {.open = open_client, RESP};
 const struct protocol resp_cluster_protocol = {.open = open_for_clusters, RESP};
 const struct protocol resp_cluster_tls_protocol = {.open = open_for_tls_clusters, RESP};

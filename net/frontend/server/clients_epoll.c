@@ -8,6 +8,7 @@
 #include "net/node/defrag.h"
 #include "net/frontend/server/deadlines.h"
 #include "net/frontend/server/hints.h"
+#include "net/frontend/server/pipeline.h"
 #include "net/frontend/server/request.h"
 #include "net/routing/routing.h"
 
@@ -214,6 +215,23 @@ static bool on_data(void *session, struct connection *connection, struct bytes *
     return stays;
 }
 
+static void on_expect(void *const *sessions, const struct bytes *queries, size_t count) {
+    static_assert(SERVER_STAGED_MAX <= PIPELINE_AHEAD);
+    struct client *const *clients = (struct client *const *)sessions;
+    struct pipeline keys;
+    pipeline_init(&keys);
+    keys.writes = false;
+    for (size_t i = 0; i < count; i++) __builtin_prefetch(clients[i]);
+    for (size_t i = 0; i < count; i++) {
+        __builtin_prefetch(clients[i]->protocol_client);
+        for (size_t at = 0; at < sizeof(struct session); at += 64) __builtin_prefetch((char *)clients[i]->session + at);
+    }
+    for (size_t i = 0; i < count; i++)
+        if (clients[i]->protocol->first_key && !clients[i]->session->next_protocol)
+            pipeline_add(&keys, clients[i]->session, clients[i]->protocol->first_key(queries[i], &keys.writes));
+    pipeline_fetch(&keys, clients[0]->session->host->node);
+}
+
 static void on_close(void *session, enum connection_end why) {
     struct client *client = session;
     struct host *h = client->session->host;
@@ -409,7 +427,7 @@ static void free_clients(struct clients *c) {
 }
 
 enum status clients_open(struct host *host, const struct server_options *options, struct clients **out) {
-    static const struct server_ops ops = {.open = on_open, .data = on_data, .close = on_close, .counted = on_counted, .woken = on_woken, .tick = on_tick,
+    static const struct server_ops ops = {.open = on_open, .data = on_data, .expect = on_expect, .close = on_close, .counted = on_counted, .woken = on_woken, .tick = on_tick,
                                           .evicted = on_evicted, .has_read = on_has_read, .batch_end = on_batch_end, .batch_done = on_batch_done};
     struct clients *c = mem_zero(1, sizeof *c + (size_t)options->threads * sizeof *c->threads);
     c->host = host;

@@ -12,6 +12,8 @@ struct protocol {
     /* Runs the requests at the front of *query for one turn (request.h), moves *query past them, and appends the replies to out. Returns
      * false if the connection is to be closed once the replies are written. */
     bool (*data)(void *client, struct bytes *query, struct buf *out);
+    /* For prefetching: the key of the request at the front of `query`, and whether it may write. Empty: unknown. May be NULL. */
+    struct bytes (*first_key)(struct bytes query, bool *may_write);
     /* Appends a message that another thread sent (outbox.h). It comes between two replies. */
     void (*message)(void *client, struct bytes message, struct buf *out);
     const char *too_many; /* the reply to a client that is refused because of maxclients; may be NULL */

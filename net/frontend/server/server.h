@@ -47,12 +47,16 @@ struct connection_bytes {
 };
 
 /* All but open and data may be NULL. */
+#define SERVER_STAGED_MAX 16U /* connections that are read before their requests run */
+
 struct server_ops {
     void *(*open)(void *app, struct connection *c); /* returns the session, which the other functions get */
     /* Runs the requests at the front of *query, moves *query past them, and appends the replies to out. Must return when
      * connection_turn_over is true, which it checks between requests. Requests that it leaves are passed again in a later call. Returns false if the
      * connection is to be closed once the replies are written. */
     bool (*data)(void *session, struct connection *c, struct bytes *query, struct buf *out);
+    /* `data` will next be called for these sessions, with these requests, so their keys may be prefetched. May be NULL. */
+    void (*expect)(void *const *sessions, const struct bytes *queries, size_t count);
     void (*close)(void *session, enum connection_end why);
     void (*counted)(void *session, const struct connection_bytes *bytes); /* they have changed */
     void (*evicted)(void *session);       /* it closes at the end of the batch; replies that the session keeps must be freed now */

@@ -13,6 +13,9 @@
  * Buffers. An idle connection has none. Requests are read into a buffer of the thread, and only an unfinished one is copied to its
  * connection. Reply buffers come from a pool.
  *
+ * Staging. If many clients have sent a short request, several are read before the first one runs. The cache misses of their keys then
+ * overlap. They wait as resumed connections do, so it does no harm if one of them steps aside.
+ *
  * Lists. Each connection is in one of two lists of its thread, the one with the oldest activity first:
  *
  *     live        checked from the front for clients that were idle for too long
@@ -52,6 +55,8 @@
 #define LINGER_MS 5000
 #define STALLED_MS 1000
 #define UNCOUNTED_BYTES (8u << 10) /* of a connection's replies, until the end of the batch */
+#define STAGED_BYTES_MAX 512u /* longer requests are pipelines, which prefetch by themselves */
+#define STAGING_EVENTS_LEAST 4
 #define ASIDE_MAX 16u /* of each thread */
 
 struct list {
@@ -110,6 +115,7 @@ struct thread {
     unsigned over; /* connections for which more waits than their soft limit allows */
     unsigned shortages; /* of the quota, at the last check */
     struct connection *dirty, *resumed, *resuming; /* resuming: the resumed ones whose turn has come */
+    unsigned staged; /* connections in `resuming` that were just read */
     unsigned aside; /* connections that have stepped aside */
     bool came_back; /* the events of this wake are out of date */
     struct buf query, pool[POOL];
@@ -404,7 +410,17 @@ static bool read_ahead(struct connection *c, struct buf *query) {
     return true;
 }
 
-static INLINED void receive(struct connection *c) {
+static void stage(struct connection *c, struct buf *query) {
+    struct thread *t = c->thread;
+    buf_put_bytes(&c->query, buf_bytes(query));
+    query->len = 0;
+    c->resumed = true;
+    c->resumed_next = t->resuming;
+    t->resuming = c;
+    t->staged++;
+}
+
+static INLINED void receive(struct connection *c, bool stages) {
     struct buf *query = c->query.len || c->held ? &c->query : &c->thread->query;
     size_t room = c->bytes_max - min_u64(c->bytes_max, unhandled(c));
     if (!room) { /* it is full, which transmit notes */
@@ -426,6 +442,7 @@ static INLINED void receive(struct connection *c) {
         mark_active(c);
         bool is_open = read_ahead(c, query);
         if (c->held) make_dirty(c);
+        else if (stages && query != &c->query && query->len <= STAGED_BYTES_MAX && !c->paused && !is_limited(c)) stage(c, query);
         else handle(c, query);
         if (!is_open) end_of_input(c);
     }
@@ -514,13 +531,13 @@ static void flush(struct thread *t) {
     }
 }
 
-static void event(struct connection *c, uint32_t events) {
+static void event(struct connection *c, uint32_t events, bool stages) {
     if (c->doomed) return;
     if (unlikely(events & (EPOLLERR | EPOLLHUP) || (events & EPOLLRDHUP && c->ends))) {
         doom(c);
     } else {
         c->has_input |= c->paused && events & EPOLLIN;
-        if (events & (c->link.wants_write ? EPOLLOUT : EPOLLIN) && may_read(c)) receive(c);
+        if (events & (c->link.wants_write ? EPOLLOUT : EPOLLIN) && may_read(c)) receive(c, stages);
         if (events & EPOLLOUT || c->has_input) make_dirty(c);
     }
 }
@@ -684,17 +701,55 @@ static void resume(struct connection *c) {
     if (unlikely(c->has_work)) buf_reserve(&c->query, 1);
     if ((c->query.len || c->has_work) && !c->held) handle(c, &c->query);
     if (c->ended) end_of_input(c);
-    if (has_pending(c)) receive(c);
+    if (has_pending(c)) receive(c, false);
 }
 
-static OUTLINED void resume_some(struct thread *t) {
-    t->resuming = t->resumed;
-    t->resumed = NULL;
+static void resume_those(struct thread *t) {
     while (t->resuming) {
         struct connection *c = t->resuming;
         t->resuming = c->resumed_next;
         resume(c);
     }
+}
+
+static OUTLINED void resume_some(struct thread *t) {
+    t->resuming = t->resumed;
+    t->resumed = NULL;
+    resume_those(t);
+}
+
+/* Runs them in the order in which they were read. */
+static OUTLINED void run_staged(struct thread *t) {
+    void *sessions[SERVER_STAGED_MAX];
+    struct bytes queries[SERVER_STAGED_MAX];
+    struct connection *c = t->resuming, *next;
+    size_t count = 0;
+    for (t->resuming = NULL, t->staged = 0; c; c = next, count++) {
+        sessions[count] = c->session;
+        queries[count] = buf_bytes(&c->query);
+        next = c->resumed_next;
+        c->resumed_next = t->resuming;
+        t->resuming = c;
+    }
+    if (count > 1) t->server->ops.expect(sessions, queries, count);
+    resume_those(t);
+}
+
+/* Returns true if the mailbox has rung. */
+static INLINED bool take_events(struct thread *t, const struct epoll_event *events, int count) {
+    struct server *s = t->server;
+    bool has_mail = false, stages = count >= STAGING_EVENTS_LEAST && s->ops.expect;
+    t->came_back = false;
+    for (int i = 0; i < count && !t->came_back; i++) {
+        for (size_t at = 0; i + 1 < count && at < sizeof(struct connection); at += 64) __builtin_prefetch((char *)events[i + 1].data.ptr + at);
+        if (events[i].data.ptr == t) has_mail = true;
+        else if (events[i].data.ptr == s) accept_all(s);
+        else if (events[i].data.ptr == s->greeter) greet_here(s);
+        else event(events[i].data.ptr, events[i].events, stages);
+        if (t->staged == SERVER_STAGED_MAX) run_staged(t);
+    }
+    if (t->staged) run_staged(t);
+    return has_mail;
 }
 
 static void drain_list(struct thread *t, const struct list *list) {
@@ -745,15 +800,8 @@ static void *run(void *arg) {
         int64_t wait = t->resumed || t->dirty || atomic_load(&t->woken) ? 0 : t->tick_ms - t->now_ms;
         int n = epoll_wait(t->epoll, events, EVENTS, wait > 0 ? (int)wait : 0);
         int64_t woken_ms = t->now_ms = mono_ms();
-        bool has_mail = false, ticks = t->now_ms >= t->tick_ms;
-        t->came_back = false;
-        for (int i = 0; i < n && !t->came_back; i++) {
-            if (events[i].data.ptr == t) has_mail = true;
-            else if (events[i].data.ptr == s) accept_all(s);
-            else if (events[i].data.ptr == s->greeter) greet_here(s);
-            else event(events[i].data.ptr, events[i].events);
-        }
-        if (unlikely(has_mail)) read_mailbox(t);
+        bool ticks = t->now_ms >= t->tick_ms;
+        if (unlikely(take_events(t, events, n))) read_mailbox(t);
         answer_wake(t);
         if (unlikely(ticks)) tick(t);
         if (unlikely(t->resumed)) resume_some(t);
@@ -785,6 +833,7 @@ static void detach(struct connection *c) {
     while (*at) at = &(*at)->resumed_next;
     *at = t->resuming;
     t->resuming = NULL;
+    t->staged = 0;
     if (c->resumed) unlist_resumed(c);
     for (at = &t->dirty; c->dirty && *at != c;) at = &(*at)->dirty_next;
     if (c->dirty) *at = c->dirty_next;
