@@ -113,7 +113,8 @@ $(call obj,net/script/strings.c): private CFLAGS += -fno-lto
 # guided one would depend on the profile.
 TRAINING := $(BUILD)/training
 GUIDED  := $(if $(IS_GUIDED),$(filter $(SERVING),$(NODE)))
-$(call obj,$(GUIDED)): private CFLAGS += -fprofile-use=$(TRAINING)/$*.gcda -fprofile-partial-training -fprofile-correction -w
+$(call obj,$(GUIDED)): private WARN := -Werror=missing-profile -Wno-stringop-overflow
+$(call obj,$(GUIDED)): private CFLAGS += -fprofile-use -fprofile-partial-training -fprofile-correction -dumpdir $(TRAINING)/$(*D)/ -dumpbase $(*F)
 $(call obj,$(GUIDED)): | $(TRAINING)/profile
 
 # Precompiled headers of libc save a fifth of the time to compile. Builds with LTO go without them, and so show a missing include.
@@ -193,7 +194,7 @@ $(KIND): $(if $(filter $(OBJ),$(shell cat $(KIND) 2>/dev/null)),,always)
 $(addprefix $(BUILD)/anneal-,server inspect sim maelstrom): $(KIND)
 
 $(BUILD)/anneal-server: $(call obj,$(NODE) net/main/main.c)
-	$(call run,link $@)$(CC) $(OPT) $(WHOLE) $(filter-out -fno-lto,$(LDFLAGS)) $(filter %.o,$^) \
+	$(call run,link $@)$(CC) $(OPT) $(WHOLE) $(if $(IS_GUIDED),-w) $(filter-out -fno-lto,$(LDFLAGS)) $(filter %.o,$^) \
 	    -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
 
 $(TRAINING)/%.o: %.c | libraries nng-library raft-library

@@ -9,6 +9,7 @@
 #define LONG_KEY_BYTES (1U << 20)
 
 static struct merge *merge_of(const struct shard *shard) {
+    static_assert(offsetof(struct merge, unmerged) == 0);
     shard_assert_held(shard);
     return (struct merge *)replication_of(shard)->unmerged;
 }
@@ -70,7 +71,10 @@ static void batch_end(struct merge *m) {
 /* ----------------------------------------------------------------------- keys */
 
 static uint64_t elements_of(const struct key *key) { return !key ? 0 : key_live_elements(key) + key_has_expiry(key); }
-static bool is_tallied(const struct key *key) { return key && tally_next(key, NULL); }
+
+static bool has_many(const struct shard *shard, const struct key *key) {
+    return key && tally_next(key, NULL) && key_live_elements(key) >= shard_large(shard) / 2;
+}
 
 /* A key that is merged at once is in memory twice for that moment. */
 static bool has_long_values(const struct key *key) { return key && key_has_fields(key) && key_mem_bytes(key, 2) > LONG_KEY_BYTES; }
@@ -81,7 +85,7 @@ static uint64_t merge_whole(struct merge *m, uint64_t hash, bool may_wait) {
     struct answer part = merge_part(m, hash);
     bool reads_all = part.scope != SCOPE_NAMED || part_names_key(&part) || part.record_count > shard_large(shard);
     const struct key *here = reads_all ? shard_key_by_hash(shard, hash) : NULL, *sent = shard_key_by_hash(gathered, hash);
-    bool is_large = is_tallied(here) || is_tallied(sent) || has_long_values(sent);
+    bool is_large = has_many(shard, here) || has_many(shard, sent) || has_long_values(sent);
     if (may_wait && is_large && !part.parsed.ghost_count && key_is_whole(shard, hash) && !revoked_find(shard, hash)) return 0;
     uint64_t work = 1 + elements_of(here) + elements_of(sent) + part.record_count + part.parsed.ghost_count;
     uint64_t bytes = gathered->account.bytes;

@@ -8,10 +8,10 @@
 #include "lattice/storage/ranges.h"
 
 struct merge {
-    struct vclock before; /* for the listener; empty: unknown */
     struct unmerged unmerged; /* must be first, since the shard points to it */
     struct shard *shard;
     struct merge_listener listener;
+    struct vclock before; /* for the listener; empty: unknown */
     struct answer answer;
     uint64_t pieces;
     bool is_large, is_under_way;

@@ -232,6 +232,28 @@ STORY(only_news_are_reported) {
     vclock_fini(&applied);
 }
 
+STORY(an_answer_counts_only_after_the_writes_that_it_builds_on) {
+    struct vclock since = {0};
+    struct buf answer = {0};
+    set("a");
+    replay_write_image(&source, 1, &text, &since);
+    set("b");
+    shard_lock(sources[1]);
+    assert_false(replay_write_locked_answer(&source, 1, &(struct vclock){0}, 1 << 20, &answer));
+    assert_true(replay_write_locked_answer(&source, 1, &since, 1 << 20, &answer));
+    shard_unlock(sources[1]);
+    assert_in_range(answer.len, 100, 199);
+    replay_read_answer(&sink, buf_bytes(&answer));
+    assert_int_equal(shard_key_count(targets[1]), 0);
+    replay_read_image(&sink, buf_bytes(&text));
+    replay_read_answer(&sink, buf_bytes(&answer));
+    replay_read_answer(&sink, bytes_of(answer.data, answer.len / 2));
+    assert_int_equal(shard_key_count(targets[1]), 2);
+    EXPECT("1 images, 1 messages, 1 gaps, 1 malformed");
+    vclock_fini(&since);
+    buf_fini(&answer);
+}
+
 STORY(data_of_unknown_shards_and_garbage_are_counted) {
     struct replay_deltas deltas;
     uint64_t position = 0;
@@ -356,6 +378,7 @@ int main(void) {
         cmocka_unit_test(keys_with_a_part_missing_are_not_ours),
         cmocka_unit_test(a_manifest_names_only_checkpoint_objects_of_its_shards),
         cmocka_unit_test(only_news_are_reported),
+        cmocka_unit_test(an_answer_counts_only_after_the_writes_that_it_builds_on),
         cmocka_unit_test(data_of_unknown_shards_and_garbage_are_counted),
         cmocka_unit_test(pieces_count_only_in_their_order),
         cmocka_unit_test(a_gap_is_left_until_an_image_has_the_writes_of_its_delta),
