@@ -71,7 +71,8 @@ MALLOC  = $(if $(SAN),,$(call libs,jemalloc))
 # Lua and nng are linked statically, since --wrap has no effect on a shared library: see "Linker wraps" in net/README.md.
 LUA_FILE = $(call once,LUA_FILE,$(call library_file,,lib$(LUA).a))
 LUA_LIBS = $(LUA_FILE) -Wl,--wrap=luaS_newlstr
-LDLIBS  = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
+COMMON_LIBS = $(call libs,$(PKGS) liblzf) $(LUA_LIBS) $(RAFT_FILE) -ldl -lm $(MALLOC)
+LDLIBS  = $(COMMON_LIBS)
 
 # nng has no file for pkg-config. It comes from the prefix NNG if that has it, else from the system. net/peers/peer_nng.c asserts its version.
 NNG     ?= build/nng
@@ -187,6 +188,7 @@ $(OBJ)/%.o: %.c | libraries $(if $(PRECOMPILES),$(OBJ)/libc.h)
 	$(call run,$(CC) $<)$(CC) $(CFLAGS) $(LIBC_HEADER) $(PKG_CFLAGS) $(NNG_CFLAGS) -c $< -o $@
 
 .SECONDARY:
+.DELETE_ON_ERROR:
 # All kinds of build make the same programs. This file changes with the kind of build, so that they are linked again.
 KIND := $(BUILD)/kind
 $(KIND): $(if $(filter $(OBJ),$(shell cat $(KIND) 2>/dev/null)),,always)
@@ -201,8 +203,9 @@ $(TRAINING)/%.o: %.c | libraries nng-library raft-library
 	@mkdir -p $(@D)
 	$(call run,$(CC) $< for training)$(CC) $(CFLAGS) -fprofile-generate -fprofile-update=single $(PKG_CFLAGS) $(NNG_CFLAGS) -c $< -o $@
 
+# It would inherit the LDLIBS of a test that is built first.
 $(TRAINING)/anneal-server: $(patsubst %.c,$(TRAINING)/%.o,$(GUIDED)) $(call obj,$(filter-out $(GUIDED),$(NODE)) net/main/main.c)
-	$(call run,link $@)$(CC) $(LDFLAGS) -fprofile-generate $^ -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(LDLIBS)
+	$(call run,link $@)$(CC) $(LDFLAGS) -fprofile-generate $^ -o $@ $(NNG_LIBS) $(CURL_LIBS) $(HTTP_LIBS) $(TLS_LIBS) $(COMMON_LIBS)
 
 $(TRAINING)/profile: $(TRAINING)/anneal-server net/package/train.sh net/package/training.txt
 	@sh net/package/deps/packages.sh redis-tools

@@ -37,7 +37,8 @@ static bool run(struct aead with, bool seals, struct bytes from, uint8_t *to, ui
 
 void aead_seal(struct aead with, struct bytes plain, uint8_t *out) {
     if (!is_for_openssl(plain.len))
-        crypto_aead_xchacha20poly1305_ietf_encrypt(out, NULL, plain.data, plain.len, with.header.data, with.header.len, NULL, with.nonce, with.key);
+        crypto_aead_xchacha20poly1305_ietf_encrypt(out, NULL, plain.data, plain.len, with.header.data, with.header.len, NULL, with.nonce,
+                                                   with.key);
     else if (!run(with, true, plain, out, out + plain.len))
         abort(); /* OpenSSL fails only for lack of memory, which mem_alloc treats alike */
 }

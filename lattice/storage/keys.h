@@ -28,21 +28,21 @@ struct field; /* a member of a set, a field of a hash, ... */
 #define SHARD_FINE_BITS_MOST 12u                  /* a cell can be divided further, into up to 1 << 12 = 4,096 parts */
 
 struct shard_config {
-    struct replicas *replicas;     /* shared by all shards of the node; free it after them */
-    struct hash_seed seed;         /* the same on every node of the cluster */
-    uint32_t self;                 /* this process's replica index */
-    uint64_t log_bytes_max;        /* limit of the replication log; its oldest records are dropped */
-    bool shared;                   /* several threads use the shard; builds that check locks check this one */
-    struct conflicts *conflicts;   /* recent concurrent writes (conflicts.h), or NULL; free it after the shards */
-    struct mem_total *total;       /* counts the memory of all shards of a node; may be NULL */
-    struct purges *purges;         /* the purged tags of the node (purges.h); free it after the shards. NULL: no tag is ever purged */
-    uint32_t large;                /* elements from which a collection has a tally (tally.h); 0: SHARD_LARGE */
-    struct recent *new_keys;       /* gets the keys that writes of peers have created, with the times of these writes; or NULL */
-    struct key_sample *sample;     /* shared by a node's shards (key_sample.h), or NULL */
-    struct heat_policy *heat;      /* shared by a node's shards (heat.h); free it after them. NULL: the shard has its own */
-    struct ties *ties;             /* shared by a node's shards (ties.h), or NULL */
-    struct cache_keys *cache_keys; /* shared by a node's shards (cache_keys.h), or NULL */
-    bool has_raft_format;          /* see shard_has_raft_format */
+    struct replicas *replicas;         /* shared by all shards of the node; free it after them */
+    struct hash_seed seed;             /* the same on every node of the cluster */
+    uint32_t self;                     /* this process's replica index */
+    uint64_t log_bytes_max;            /* limit of the replication log; its oldest records are dropped */
+    bool shared;                       /* several threads use the shard; builds that check locks check this one */
+    struct conflicts *conflicts;       /* recent concurrent writes (conflicts.h), or NULL; free it after the shards */
+    struct mem_total *total;           /* counts the memory of all shards of a node; may be NULL */
+    struct purges *purges;             /* the purged tags of the node (purges.h); free it after the shards. NULL: no tag is ever purged */
+    uint32_t large;                    /* elements from which a collection has a tally (tally.h); 0: SHARD_LARGE */
+    struct recent *new_keys;           /* gets the keys that writes of peers have created, with the times of these writes; or NULL */
+    struct key_sample *sample;         /* shared by a node's shards (key_sample.h), or NULL */
+    struct heat_policy *heat;          /* shared by a node's shards (heat.h); free it after them. NULL: the shard has its own */
+    struct ties *ties;                 /* shared by a node's shards (ties.h), or NULL */
+    struct cache_keys *cache_keys;     /* shared by a node's shards (cache_keys.h), or NULL */
+    bool has_raft_format;              /* see shard_has_raft_format */
     struct lazy_flushes *lazy_flushes; /* see lazy_flush.h; may be NULL */
 };
 
@@ -124,10 +124,10 @@ struct database_counts {
 struct database_ttls { /* estimates: cache/features.h */
     uint64_t mean_ms, timed_hashes;
 };
-struct database_counts shard_database_counts(const struct shard *shard, unsigned database); /* with evicted keys; needs no lock */
+struct database_counts shard_database_counts(const struct shard *shard, unsigned database);   /* with evicted keys; needs no lock */
 void shard_add_counts(const struct shard *shard, struct database_counts sums[UINT8_MAX + 1]); /* of each stored database; needs no lock */
-struct keys_at {                                                                            /* a cursor over the keys of all databases */
-    const struct base *base;                                                                /* NULL: database 0 */
+struct keys_at {                                                                              /* a cursor over the keys of all databases */
+    const struct base *base;                                                                  /* NULL: database 0 */
     size_t slot;
 };
 /* As shard_key_random and shard_key_scan, for live fields. */

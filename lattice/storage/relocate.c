@@ -1,4 +1,4 @@
-/* Each allocation has one pointer to it, with two exceptions. A live field of an ordered type is in its part's table and in the order, so
+/* Each allocation has one pointer to it, with three exceptions. A tally is also in the list of its shard. A live field of an ordered type is in its part's table and in the order, so
  * it moves when the order is walked. The bytes of a patchable string may have other holders, and are not moved then. */
 #include "lattice/storage/relocate.h"
 
@@ -71,6 +71,14 @@ static void move_parts(const struct shard *shard, const struct key *key, struct 
     }
 }
 
+static struct tally *move_tally(struct relocator *r, struct tally *old) {
+    struct tally *tally = relocate(r, old);
+    tally->writers = relocate(r, tally->writers);
+    *tally->from = tally;
+    if (tally->next) tally->next->from = &tally->next;
+    return tally;
+}
+
 struct key *key_relocate(struct shard *shard, struct key *key, struct relocator *r, struct key_cursor *rest) {
     assert(!rest->is_open);
     void *moved = relocate(r, key);
@@ -79,7 +87,10 @@ struct key *key_relocate(struct shard *shard, struct key *key, struct relocator 
     if (form_of(key) != FORM_LOOSE) return key;
     move_element(r, &key->string);
     move_element(r, &key->expiry);
-    for (struct part **at = &key->parts; *at; at = &(*at)->next) *at = relocate(r, *at);
+    for (struct part **at = &key->parts; *at; at = &(*at)->next) {
+        *at = relocate(r, *at);
+        if ((*at)->tally) (*at)->tally = move_tally(r, (*at)->tally);
+    }
     *rest = (struct key_cursor){.key_hash = key->hash};
     move_parts(shard, key, r, rest);
     return key;

@@ -191,8 +191,8 @@ struct table *table_among_bases(const struct shard *shard, struct bytes name);
 static inline struct table *shard_table(const struct shard *shard, struct bytes name) {
     return shard->bases ? table_among_bases(shard, name) : (struct table *)(uintptr_t)&shard->keys;
 }
-struct table *table_make(struct shard *shard, unsigned database);     /* the table for new keys of the database */
-uint64_t shard_key_total(const struct shard *shard);                  /* counts the keys of all databases, including hidden ones */
+struct table *table_make(struct shard *shard, unsigned database); /* the table for new keys of the database */
+uint64_t shard_key_total(const struct shard *shard);              /* counts the keys of all databases, including hidden ones */
 /* Frees up to `most` keys without hooks, and their tables after the last one. Returns what is left of `most`. Until that is more than 0, the
  * shard must have no other use. */
 size_t storage_free_keys(struct shard *shard, struct keys_at *at, size_t most);

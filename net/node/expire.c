@@ -87,7 +87,8 @@ static uint64_t slice_of(const struct expire_round *round, int64_t now_us) {
 size_t expire_slice(struct node *node, uint32_t first, uint32_t step, struct expire_round *round) {
     struct now now = node_now(node);
     uint32_t shards = first < node->shard_count ? (node->shard_count - first - 1) / step + 1 : 0;
-    uint64_t work = 0, most = min_u64(slice_of(round, now.mono_us), shard_has_raft_format(node->shards[0]) ? DECIDED_SLICE_MOST : SLICE_MOST);
+    uint64_t work = 0,
+             most = min_u64(slice_of(round, now.mono_us), shard_has_raft_format(node->shards[0]) ? DECIDED_SLICE_MOST : SLICE_MOST);
     size_t removed = 0;
     for (uint32_t i = 0; i < shards && work < most; i++) {
         uint32_t shard = first + round->next++ % shards * step;

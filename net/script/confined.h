@@ -9,10 +9,10 @@
 #include "core/bytes.h"
 
 enum command_keys {
-    TAKES_OTHER_KEYS,   /* or the command is unknown */
+    TAKES_OTHER_KEYS, /* or the command is unknown */
     TAKES_NO_KEY,
-    TAKES_ONE_KEY, /* its first argument is its only key */
-    TAKES_ONLY_KEYS,   /* each argument is a key */
+    TAKES_ONE_KEY,   /* its first argument is its only key */
+    TAKES_ONLY_KEYS, /* each argument is a key */
 };
 
 /* `code` is valid Lua. */

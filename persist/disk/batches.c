@@ -30,7 +30,7 @@
 
 /* Guarded by the shard's lock. */
 struct logged {
-    uint64_t position; /* own writes up to here are in the journal once the claim has ended */
+    uint64_t position;              /* own writes up to here are in the journal once the claim has ended */
     uint64_t gather, before_gather; /* the last gather that has read the shard, counted from 1, and `position` before it */
     struct section claim;
     unsigned tie; /* 0, the lane + 1, or SEVERAL_LANES, which only a gather reads */

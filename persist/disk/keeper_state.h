@@ -20,7 +20,7 @@
 struct unlogged {
     uint64_t resets_merged; /* shard_resets_merged at the last merge */
     bool has_changes;
-    struct vclock since; /* all changes are writes beyond it, and the shard keeps their records. Empty: only an image has the changes */
+    struct vclock since;   /* all changes are writes beyond it, and the shard keeps their records. Empty: only an image has the changes */
     atomic_bool has_reset; /* a counter was reset. Later writes must not be logged first (lattice/replication/resets.h) */
 };
 

@@ -154,8 +154,8 @@ def a_gap_is_damage_only_in_the_own_writes():
 def invalid_records_are_counted():
     beyond = message(0, delta(A, 4, 0, [(STRING, b"k", b"v")]), 0)
     write(log(1), header(), *(record(DELTAS, payload) for payload in (b"", beyond, message(0, 1, 0, 0), step(1)[:-1])))
-    write(log(2), header(), *(record(IMAGE, payload) for payload in (b"", message(), message(0), image(4, {}))), record(9), record(0))
-    write(log(3), header(), record(9))
+    write(log(2), header(), *(record(IMAGE, payload) for payload in (b"", message(), message(0), image(4, {}))), record(99), record(0))
+    write(log(3), header(), record(99))
     write(log(4), logged(2))
     write(log(5), record(HEADER))
     write(log(6), header("other"), logged(3))

@@ -27,7 +27,7 @@ def test_a_node_logs_only_what_it_has_missed_and_recovers_it_alone(sync):
 
         def logged_bytes():
             agree([a, b])
-            until(lambda: a.incr("mark") and a.execute_command("WAITAOF", 1, 1, 1000) == [1, 1])
+            until(lambda: a.wait(1, 1000) == 1)  # a peer confirms what its log has
             return b.info("persistence")["aof_current_size"]
 
         fill(a, "old", 20000)
@@ -37,7 +37,7 @@ def test_a_node_logs_only_what_it_has_missed_and_recovers_it_alone(sync):
         a.delete(*(f"old:{i}" for i in range(300)))
         b.mset({f"own:{i}": i for i in range(300)})
         b.execute_command("DEBUG", "GOSSIP", "RESUME")
-        until(lambda: b.dbsize() == 21001)
+        until(lambda: b.dbsize() == 21000)
         b.delete(*(f"missed:{i}" for i in range(300)))
         assert logged_bytes() - before < before / 5
         agree([a, b])
@@ -45,7 +45,7 @@ def test_a_node_logs_only_what_it_has_missed_and_recovers_it_alone(sync):
         for node in cluster.nodes:
             node.kill()
         cluster.start(1)
-        assert digest(b) == right and b.dbsize() == 20701
+        assert digest(b) == right and b.dbsize() == 20700
 
 
 def test_each_writer_adds_a_few_bytes_to_a_counter():

@@ -44,20 +44,20 @@ static void a_collection_becomes_small_again_well_below_its_limits(void **state)
     }
 }
 
-static void a_counter_of_up_to_eight_replicas_is_one_allocation(void **state) {
+static void a_counter_of_up_to_32_replicas_is_one_allocation(void **state) {
     (void)state;
-    for (uint64_t replicas = 1; replicas <= 9; replicas++) {
+    for (uint64_t replicas = 1; replicas <= 33; replicas++) {
         uint32_t self;
         assert_int_equal(replicas_intern(cast.replicas[B], (struct replica_id){99, replicas}, &self), STATUS_OK);
         shard_reset(node[B], self);
         incr(B, "n");
         push(B, A);
-        assert_int_equal(is_packed(stored(A, "n")), replicas <= 8);
+        assert_int_equal(is_packed(stored(A, "n")), replicas <= 32);
         set(A, "n", "0");
         set(C, "n", "0");
         push(C, A);
         set(A, "n", "0");
-        assert_int_equal(is_packed(stored(A, "n")), replicas <= 8);
+        assert_int_equal(is_packed(stored(A, "n")), replicas <= 32);
     }
     forget_dead(&cast, A);
     assert_true(is_packed(stored(A, "n")));
@@ -737,7 +737,7 @@ int main(void) {
     const struct CMUnitTest tests[] = {
         CASE(a_collection_is_small_up_to_its_limits),
         CASE(a_collection_becomes_small_again_well_below_its_limits),
-        CASE(a_counter_of_up_to_eight_replicas_is_one_allocation),
+        CASE(a_counter_of_up_to_32_replicas_is_one_allocation),
         CASE(a_field_is_packed_again_when_its_concurrent_writes_are_settled),
         CASE(a_second_replica_in_a_counter_costs_one_allocation),
         CASE(a_hash_is_not_copied_while_only_a_part_of_it_is_written_anew),
