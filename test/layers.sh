@@ -20,7 +20,7 @@ lattice/cache: core lattice/
 lattice/access: core lattice/ lattice/shard.h
 lattice/merging: core lattice/ lattice/shard.h
 lattice/transfer: core lattice/ lattice/shard.h
-lattice/operations: core lattice/ lattice/shard.h
+lattice/operations: core lattice/ lattice/shard.h lattice/lazy_flush.h
 lattice: core lattice/
 
 gossip/members: core lattice/ gossip/gossip.h

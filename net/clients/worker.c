@@ -17,7 +17,6 @@ void worker_init_aside(struct worker *w, struct host *host) {
     *w = (struct worker){.host = host, .number = UINT32_MAX, .counts = counts_new(host)};
     lock_init(&w->ready_lock, LOCK_WORKER_READY);
     hotkeys_init(&w->hotkeys, host->run_id[0]);
-    rng_seed(&w->rng, host->node->clock.entropy(host->node->clock.self));
 }
 
 void worker_init(struct worker *w, struct host *host) {

@@ -449,7 +449,9 @@ static void do_chores(struct leadership *r, int64_t now_us) {
     count_uses(r);
     if (now_us >= r->wanted_us + RETURN_MS * MS) choose_events(r, r->wanted_events);
     if (now_us >= r->expiry_us) atomic_fetch_add(&r->config.front->expired_keys, worker_expire(&r->serving.runner.base.worker));
-    r->chores_us = now_us + (worker_is_behind(&r->serving.runner.base.worker) ? 1 : CHORES_MS) * MS;
+    /* A snapshot ends by sorting the writes that were made meanwhile, so a mass expiry slows down for it. */
+    bool hurries = worker_is_behind(&r->serving.runner.base.worker) && !replica_of(r)->snapshot;
+    r->chores_us = now_us + (hurries ? 1 : CHORES_MS) * MS;
 }
 
 int64_t leadership_step(struct leadership *r, const struct voter_view *view, struct mailbox *mail) {

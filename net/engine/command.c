@@ -218,9 +218,11 @@ bool call_would_exceed(struct call *call, size_t start, uint64_t more) {
     return true;
 }
 
+/* A worker's generator is all zeros until its first use. */
 struct rng call_rng(const struct call *call) {
-    struct rng rng;
-    rng_seed(&rng, call->session ? rng_next(&call->session->worker->rng) : call->node->clock.entropy(call->node->clock.self));
+    struct rng rng = {0}, *seeds = call->session ? &call->session->worker->rng : &rng;
+    if (memcmp(seeds, &(struct rng){0}, sizeof *seeds) == 0) rng_seed(seeds, call->node->clock.entropy(call->node->clock.self));
+    rng_seed(&rng, rng_next(seeds));
     return rng;
 }
 
