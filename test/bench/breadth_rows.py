@@ -1,7 +1,8 @@
 """The commands that make bench-breadth times, and the data that they need. To add a command, add a template to a table.
 
 A template has the commands of one operation, divided by " ; ". [N:words] repeats the words N times, and counts them in {j}.
-{i} counts the operations, {s} is the operation's number below SMALL, each {k} is a number below KEYS, each {u} is unique, and _ is a space."""
+{i} counts the operations, {s} is the operation's number below SMALL, each {k} is a number below KEYS, and each {u} is unique.
+_ is a space."""
 import functools
 import itertools
 import random

@@ -1,4 +1,4 @@
-"""Commands whose work goes in vectors, runs or batches, at sizes around those steps. Redis, or one command at a time, gives the right reply."""
+"""Commands whose work goes in vectors, runs or batches, at sizes around those steps. Redis or a simple count gives the right reply."""
 import contextlib
 import random
 import socket
@@ -68,7 +68,8 @@ def test_searches_of_a_long_list_skip_no_match(same):
 
     same(*((random.choice(["LPUSH", "RPUSH"]), "l", *(value() for _ in range(100))) for _ in range(40)))
     for _ in range(150):
-        same(("LPOS", "l", value(), "COUNT", 0), ("LPOS", "l", value(), "RANK", random.choice([-2, -1, 2]), "MAXLEN", random.randrange(4000)),
+        same(("LPOS", "l", value(), "COUNT", 0),
+             ("LPOS", "l", value(), "RANK", random.choice([-2, -1, 2]), "MAXLEN", random.randrange(4000)),
              ("LINSERT", "l", "AFTER", value(), value()), ("LREM", "l", random.choice([-2, 1, 0]), random.randrange(900)))
     same(("LRANGE", "l", 0, -1))
 
