@@ -46,9 +46,13 @@ enum key_kinds fan_out_kinds(const struct rule *rule, unsigned selected, const s
     return kinds | (fan_out == FAN_OUT_SUM && has_pattern(call) ? KEYS_MERGED : KEYS_NONE);
 }
 
+static bool speaks_for_all_groups(const struct session *s) {
+    return host_slot_map(s->host) && !s->cluster_port && !(session_remote(s) && session_remote(s)->is_part);
+}
+
 bool fan_out_has_groups(const struct session *s) {
     struct slot_map *map = host_slot_map(s->host);
-    return !slot_map_owns_all(map) && !s->cluster_port && !(session_remote(s) && session_remote(s)->is_part) && slot_map_holders(map).count;
+    return !slot_map_owns_all(map) && speaks_for_all_groups(s) && slot_map_holders(map).count;
 }
 
 /* ------------------------------------------------------------- scan cursor */
@@ -145,7 +149,7 @@ struct fan_out_state {
     bool has_own_part, is_second_round;
     bool holds_rule;     /* the command counts in router.swaps */
     bool leaves_decided; /* a flush has not reached decided keys that may exist */
-    uint64_t epoch;      /* epoch_of() when the parts were sent to the groups; 0: none were */
+    uint64_t epoch;      /* epoch_of() at the start; 0: other groups do not concern the client */
     size_t replies;
     struct buf sum;
     uint64_t writers, refresh_id; /* used by ANNEAL AWAIT for slot_map_refresh */
@@ -346,7 +350,7 @@ static void take_in(struct call *call, struct fan_out_state *st, size_t at) {
     call->out->len = at;
 }
 
-/* A slot migration may have ended since the parts were sent, and one group may have all slots by now. */
+/* A slot migration may have run since the start, and one group may have had all slots before it or after it. */
 static bool has_met_move(const struct session *s, const struct fan_out_state *st) {
     return st->epoch && ((s->routing && s->routing->saw_moves) || st->epoch != epoch_of(s));
 }
@@ -465,7 +469,7 @@ static bool hold_rule(const struct session *s, struct fan_out_state *st) {
 void fan_out_begin(struct call *call, const struct rule *rule, enum key_kinds kinds) {
     struct fan_out_state st = {.rule = rule,
                                .kinds = has_decided_part(call) ? kinds : KEYS_MERGED,
-                               .epoch = fan_out_has_groups(call->session) ? epoch_of(call->session) : 0};
+                               .epoch = speaks_for_all_groups(call->session) ? epoch_of(call->session) : 0};
     const char *error = refusal(call, kinds);
     if (error) {
         resp_error(call->out, error);
