@@ -52,7 +52,8 @@ static bool is_frozen(const struct call *call, uint32_t index) {
 static bool flush_shard(struct call *call, uint32_t index, void *arg) {
     struct flush *f = arg;
     struct shard *shard = call->node->shards[index];
-    bool is_late = f->keys >= shard_large(shard) || call_meets_busy(call, shard) || is_frozen(call, index);
+    /* A migration waits for the large key that this command has reserved, so the command must not wait for the migration. */
+    bool is_late = f->keys >= shard_large(shard) || call_meets_busy(call, shard) || (!f->large_hash && is_frozen(call, index));
     if ((is_late && may_pause(call, f)) || (f->large_hash && slices_wait(f->job, call)) || delete_slice(call, f, shard)) return false;
     f->keys += shard_key_count(shard);
     if (f->all)
@@ -75,7 +76,7 @@ static bool flush(struct call *call, bool all) {
     f.job->numbers[0] = f.next_shard;
     f.job->numbers[1] = f.large_hash;
     if (!call->session->wait.parked) slices_pause(f.job, call);
-    if (is_frozen(call, (uint32_t)f.next_shard)) call->session->wait.due_us = call->mono_us + FROZEN_LOOK_US;
+    if (!f.large_hash && is_frozen(call, (uint32_t)f.next_shard)) call->session->wait.due_us = call->mono_us + FROZEN_LOOK_US;
     return false;
 }
 
