@@ -38,7 +38,7 @@ start_member() {
 
 # run PORT DEPTH DIVISOR: sends each line's requests, divided by DIVISOR, in pipelines of DEPTH.
 run() {
-    grep '^[0-9]' "$commands" | sed "s/?/__rand_int__/g; s/TEXT/$(printf '%0150d' 7)/g" | while read -r requests keys words; do
+    grep '^[0-9]' "$commands" | sed "s/?/__rand_int__/g; s/TEXT/$(printf '%0150d' 7)/g; s/LONG/$(printf '%06000d' 7)/g" | while read -r requests keys words; do
         set -f
         # shellcheck disable=SC2086
         timeout 60 redis-benchmark -q -p "$1" -c 12 -P "$2" -n $((requests / $3 + 12 * $2)) -r "$keys" $words >"$folder/client.log" 2>&1

@@ -26,6 +26,9 @@ bench-durable: $(BUILD)/anneal-server ## what logs, object stores, restarts, che
 	@sh net/package/deps/conda.sh build/conda/seaweedfs seaweedfs || [ $$? = 77 ]
 	@BUILD=$(BUILD) ROUNDS=$(ROUNDS) ONLY=$(ONLY) $(PYTHON) -B test/bench/recovery.py
 
+bench-overheads: bench-deps $(if $(BINARY),,$(BUILD)/anneal-server) ## memory of a checkpoint under writes, and bytes of a session between regions, beside Redis; BINARY=...
+	@ANNEAL_SERVER=$(or $(BINARY),$(BUILD)/anneal-server) $(PYTHON) -B test/bench/overheads.py
+
 bench-moving: $(BUILD)/anneal-server ## how fast ANNEAL IMPORT loads a snapshot, beside a replica of Redis
 	@$(PYTHON) -B test/bench/moving.py
 
@@ -143,4 +146,4 @@ $(BUILD)/test/bench/%: $(OBJ)/test/bench/%.o $(call obj,$(CORE) net/frontend/res
 
 .PHONY: bench-store-costs bench bench-instructions bench-ping bench-tls bench-pauses bench-watched bench-durable bench-moving bench-memory bench-footprint \
     bench-fields bench-timed bench-ranked bench-hits bench-full bench-ssd bench-sessions bench-caches bench-deployed bench-wan bench-gossip bench-across \
-    bench-breadth bench-ordered bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis
+    bench-breadth bench-overheads bench-ordered bench-shapes bench-peers bench-repair bench-starts bench-decided bench-locks bench-groups bench-maelstrom bench-deps newest-redis
