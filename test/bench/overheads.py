@@ -35,8 +35,8 @@ def checkpoint(name: str) -> str:
         server = stack.enter_context(servers.Server(name, cpus=CPUS))
         stack.callback(server.kill)
         loads.fill(server, KEYS)
-        writer = stack.enter_context(subprocess.Popen(["redis-benchmark", "-p", str(server.port), "-r", str(KEYS), "-n", str(100 * KEYS), "-P", "16",
-                                                       *loads.RESP["set"]], stdout=subprocess.DEVNULL))
+        load = ["redis-benchmark", "-p", str(server.port), "-r", str(KEYS), "-n", str(100 * KEYS), "-P", "16", *loads.RESP["set"]]
+        writer = stack.enter_context(subprocess.Popen(load, stdout=subprocess.DEVNULL))
         stack.callback(writer.kill)
         client = stack.enter_context(redis.Redis("127.0.0.1", server.port))
         time.sleep(2)
@@ -56,7 +56,8 @@ def session(rng: random.Random) -> tuple[str, str]:
     user = rng.randrange(10 ** 6)
     cookie = {"originalMaxAge": 1800000, "expires": f"2027-01-09T10:{user % 60:02}:{user % 59:02}.{user % 1000:03}Z", "secure": True,
               "httpOnly": True, "path": "/", "sameSite": "lax"}
-    content = {"cookie": cookie, "csrfSecret": rng.randbytes(12).hex(), "passport": {"user": {"id": user, "email": f"user{user}@example.com"}},
+    content = {"cookie": cookie, "csrfSecret": rng.randbytes(12).hex(),
+               "passport": {"user": {"id": user, "email": f"user{user}@example.com"}},
                "locale": rng.choice(("en-GB", "de-DE", "ja-JP")), "recent": rng.sample(PAGES, 3),
                "cart": [{"product": rng.randrange(5000), "quantity": rng.randrange(1, 4)} for _ in range(rng.randrange(4))]}
     return "sess:" + rng.randbytes(16).hex(), json.dumps(content, separators=(",", ":"))
@@ -72,8 +73,9 @@ def session_bytes(name: str, rate: int) -> str:
     regions = [["--region", region] if name == "anneal" else [] for region in ("eu", "us")]
     rng = random.Random(rate)
     sessions = [session(rng) for _ in range(rate * SECONDS)]
-    with servers.Server(name, options=regions[0], cpus=CPUS) as first, servers.Server(name, [first.port], regions[1], cpus=CPUS) as second, \
-            redis.Redis("127.0.0.1", first.port) as client:
+    with (servers.Server(name, options=regions[0], cpus=CPUS) as first,
+          servers.Server(name, [first.port], regions[1], cpus=CPUS) as second,
+          redis.Redis("127.0.0.1", first.port) as client):
         until("the servers are linked", lambda: client.set("linked", 1) and client.wait(1, 100))
         time.sleep(2)
         before, began = peer_bytes(second), time.monotonic()
