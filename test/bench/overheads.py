@@ -17,7 +17,7 @@ import servers
 from peaks import CPUS, MB, until
 
 KEYS, ROUNDS = 5000000, 3
-RATES, SECONDS = (100, 5000), 5  # sessions a second
+RATES, SECONDS = (100, 2000), 5  # sessions a second
 PAGES = ("/", "/cart", "/checkout", "/search?q=lamp", "/account/orders", "/products/garden/chairs")
 
 
@@ -63,38 +63,41 @@ def session(rng: random.Random) -> tuple[str, str]:
     return "sess:" + rng.randbytes(16).hex(), json.dumps(content, separators=(",", ":"))
 
 
-def peer_bytes(second: servers.Server) -> int:
-    """TCP payload in both directions. The second server's only connections are those with the first."""
-    lines = subprocess.run(["ss", "-tniHpO"], capture_output=True, text=True, check=True).stdout.splitlines()
-    return sum(int(n) for line in lines if f"pid={second.process.pid}," in line for n in re.findall(r"bytes_(?:sent|received):(\d+)", line))
+def sessions(count: int) -> list[tuple[str, str]]:
+    rng = random.Random(count)
+    return [session(rng) for _ in range(count)]
 
 
-def session_bytes(name: str, rate: int) -> str:
+def loopback_bytes(name: str, rate: int, has_peer: bool) -> float:
+    """For each session, with the client's traffic."""
     regions = [["--region", region] if name == "anneal" else [] for region in ("eu", "us")]
-    rng = random.Random(rate)
-    sessions = [session(rng) for _ in range(rate * SECONDS)]
-    with (servers.Server(name, options=regions[0], cpus=CPUS) as first,
-          servers.Server(name, [first.port], regions[1], cpus=CPUS) as second,
-          redis.Redis("127.0.0.1", first.port) as client):
-        until("the servers are linked", lambda: client.set("linked", 1) and client.wait(1, 100))
-        time.sleep(2)
-        before, began = peer_bytes(second), time.monotonic()
-        for count, (key, value) in enumerate(sessions):
+    with contextlib.ExitStack() as stack:
+        first = stack.enter_context(servers.Server(name, options=regions[0], cpus=CPUS))
+        client = stack.enter_context(redis.Redis("127.0.0.1", first.port))
+        if has_peer:
+            stack.enter_context(servers.Server(name, [first.port], regions[1], cpus=CPUS))
+            until("the servers are linked", lambda: client.set("linked", 1) and client.wait(1, 100))
+            time.sleep(2)
+        written = sessions(rate * SECONDS)
+        before, began = loads.lo_bytes(), time.monotonic()
+        for count, (key, value) in enumerate(written):
             time.sleep(max(0, began + count / rate - time.monotonic()))
             client.set(key, value, ex=1800)
-        reached = len(sessions) / (time.monotonic() - began)
-        until("the second server has all sessions", lambda: client.wait(1, 100))
-        each = (peer_bytes(second) - before) / len(sessions)
-    return f"{each:.0f} bytes at {reached:.0f} a second, for a name and value of {statistics.mean(len(k + v) for k, v in sessions):.0f}"
+        if time.monotonic() - began > 1.1 * SECONDS:
+            raise RuntimeError(f"the client is too slow for {rate} sessions a second")
+        until("the peer has all sessions", lambda: not has_peer or client.wait(1, 100))
+        return (loads.lo_bytes() - before) / len(written)
 
 
 def main() -> None:
     print(servers.version("redis"))
     for name in ("anneal", "redis") * ROUNDS:
         print(f"{name}: a checkpoint of {KEYS:,} keys under writes takes {checkpoint(name)}", flush=True)
+    print(f"a session's name and value have {statistics.mean(len(key + value) for key, value in sessions(1000)):.0f} bytes")
     for rate in RATES:
         for name in "anneal", "redis":
-            print(f"{name}: a session takes {session_bytes(name, rate)}", flush=True)
+            each = loopback_bytes(name, rate, has_peer=True) - loopback_bytes(name, rate, has_peer=False)
+            print(f"{name}: at {rate} a second, a session takes {each:.0f} bytes between regions", flush=True)
 
 
 if __name__ == "__main__":
