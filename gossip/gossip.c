@@ -170,21 +170,13 @@ static int64_t wait_after(int64_t writes) {
     return writes ? min_i64((writes - 1) * QUIET_US, PROMPT_US) : 0;
 }
 
-/* The longer a batch, the more writes share the cost of each delta. Only a lasting load gets all of batch_us: from a write every FULL_US on.
- * A burst after a pause gets a fifth. */
-#define FULL_US 10
-static int64_t longest_wait(const struct gossip *g, int64_t writes) {
-    int64_t since_us = max_i64(g->now.mono_us - g->pace.last_us, 1), most = g->config.batch_us;
-    return max_i64(most / 5, most * min_i64(writes * FULL_US, since_us) / since_us);
-}
-
 /* A time in the past is the credit that is left. Without neighbours, a batch would only wait in the next bundle. */
 static int64_t next_batch_us(const struct gossip *g, int64_t writes) {
     if (g->replication->publish.turn) return g->now.mono_us; /* the batch goes on */
     int64_t bundle_us = g->relay.sent_us + g->config.region_batch_us;
-    if (writes > 1 && bundle_us > g->now.mono_us && !has_neighbours(g)) return min_i64(bundle_us, g->now.mono_us + longest_wait(g, writes));
+    if (writes > 1 && bundle_us > g->now.mono_us && !has_neighbours(g)) return min_i64(bundle_us, g->now.mono_us + g->config.batch_us);
     int64_t credit_us = min_i64(g->now.mono_us - g->pace.not_before_us, CREDIT_US) - (writes ? FRAME_US + wait_after(writes) : 0);
-    return g->now.mono_us + min_i64(-credit_us, min_i64(wait_after(writes), longest_wait(g, writes)));
+    return g->now.mono_us + min_i64(-credit_us, min_i64(wait_after(writes), g->config.batch_us));
 }
 
 /* Without members, a batch only trims the replication log. That costs as much for one write in a shard as for several, so a moderate load
@@ -212,7 +204,6 @@ static void publish_at(struct gossip *g, struct now now) {
     }
     int64_t writes = (int64_t)posts_send_with_writes(g);
     g->pace.not_before_us = publish_has_peers(g) ? next_batch_us(g, writes) : now.mono_us + alone_us(g, writes);
-    g->pace.last_us = now.mono_us;
     relay_due(g);
 }
 

@@ -174,7 +174,7 @@ struct gossip_config {
     void *arg;
 };
 #define GOSSIP_CONFIG_DEFAULT                                                             \
-    .cluster_name = "", .address = "", .join = "", .region = "", .group = "", .region_batch_us = 10000, .batch_us = 10000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
+    .cluster_name = "", .address = "", .join = "", .region = "", .group = "", .region_batch_us = 10000, .batch_us = 2000, .heartbeat_ms = 1000, .suspect_ms = 3500, \
     .away_ms = 1500, .down_ms = 10000, .gone_ms = 86400000, .join_patience_ms = 60000, .join_follows_progress = true, .message_bytes_max = UINT64_C(5) << 28, \
     .piece_bytes = 4 << 20, .slice_pause_us = 200, .new_cluster_ms = 6000, .replaced_ms = 60000, .retire.after_ms = 10000
 

@@ -331,7 +331,6 @@ struct gossip {
         int64_t not_before_us; /* new writes and messages of clients wait until then */
         int64_t events_until_us; /* until then, they also wait for the transport's events */
         int64_t planned_us;    /* when gossip_step wants to be called next */
-        int64_t last_us; /* when the last batch was sent */
     } pace; /* gossip.c */
     LINE_GAP(before_rooms);
     struct replication *replication; /* these two belong to the rooms above */

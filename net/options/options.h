@@ -169,7 +169,7 @@
     X("retire-after-ms", RETIRE_AFTER_MS, CONFIG_INTEGER, 0, "10000", 0, 86400000, "",                                                               \
       "free the metadata of an old replica id after this many milliseconds, plus 10 s for each MB of data; 0: never")                                \
     /* Replication */                                                                                                                                \
-    X("gossip-batch-us", GOSSIP_BATCH_US, CONFIG_INTEGER, 0, "10000", 0, 1000000, "",                                                                \
+    X("gossip-batch-us", GOSSIP_BATCH_US, CONFIG_INTEGER, 0, "2000", 0, 1000000, "",                                                                 \
       "while there are many writes, collect them for up to this many microseconds before they are sent to other nodes")                              \
     X("region-batch-ms", REGION_BATCH_MS, CONFIG_INTEGER, 0, "10", 0, 10000, "",                                                                     \
       "while there are many writes, collect them for up to this many milliseconds before they are sent to other regions")                            \

@@ -24,20 +24,15 @@ STORY(without_credit_the_next_batch_waits_the_longer_the_more_writes_the_last_on
         int writes;
         const char *sent;
     } cases[] = {{1, "all: deltas 1"}, {2, "0.1 all: deltas 1"}, {4, "0.3 all: deltas 1"}, {10, "0.4 all: deltas 1"}, {20, "0.5 all: deltas 1"},
-                 {100, "2.5 all: deltas 1"}, {2000, "10 all: deltas 1"}};
+                 {100, "2 all: deltas 1"}};
     begin("a", SENT(DELTAS));
     for (size_t i = 0; i < sizeof cases / sizeof *cases; i++) {
         spends_its_credit();
         publishes_batch(cases[i].writes);
         publishes(1, 1);
-        pass(11);
+        pass(10);
         expect(cases[i].sent);
     }
-    pass(1000);
-    publishes_batch(2000); /* a burst after a pause */
-    publishes(1, 1);
-    pass(11);
-    expect("2 all: deltas 1");
 }
 
 STORY(writes_between_short_pipelines_do_not_wait) {
