@@ -122,14 +122,14 @@ class Machine(Node):
         names = str(self.ask('DEBUG', 'GHOSTS')).split() if self.lacks_values() else []
         return set(names) if all(re.fullmatch(r'[\d:]+', name) for name in names) else None
 
-    def note_outage(self, how):
-        keeps_all = self.policy is not None or (self.saves and how == 'stop')
+    def note_outage(self, how, has_left=False):
+        keeps_all = not has_left and (self.policy is not None or (self.saves and how == 'stop'))
         self.outages.append(Outage(how, [self.name], time.monotonic(), logged=keeps_all))
 
     def stop(self, has_left=False, is_last=False):
         """`is_last`: its peers have stopped, so without a disk or store nothing keeps its latest writes."""
         start = self.start_
-        self.note_outage('stop')
+        self.note_outage('stop', has_left)
         self.note_peak()
         super().stop(may_lose_writes=is_last and not (self.policy or self.saves or self.plan.store))
         if has_left or not self.policy:  # a node with a log may keep its writes there
