@@ -5,6 +5,7 @@
  * A plain read then runs on shards that show the keys as other nodes have them (shard_shown). This node's own shards do not change.
  * A key that arrives meanwhile may have only the first of several writes, so the command still waits for the answer, and sees both merged.
  * For the same reason, a key that a far peer has just created counts as missing, until an answer has brought nothing new.
+ * For reads, so does a key that this node has written as the home of a peer's ordered command, such as the SET NX of a Django login.
  *
  * A write cannot use such a shard: GETDEL removes only what this node has applied, so the value would come back with its delta. If a peer has
  * the key, a write therefore waits until the peer's writes have arrived by the usual way, which it mostly has before the answer. So do transactions and
@@ -33,7 +34,10 @@ static bool is_plain_read(const struct call *call, const struct description *d) 
 
 bool ask_is_new(const struct call *call, uint64_t key_hash) {
     if (atomic_load_explicit(&call->node->farthest_peer, memory_order_relaxed) != PEER_FAR) return false;
-    return recent_has(&call->node->new_keys, key_hash, call->now_ms, NEW_MS + gossip_trip_us(call->node->gossip) / 1000);
+    int64_t new_ms = NEW_MS + gossip_trip_us(call->node->gossip) / 1000;
+    if (!recent_has(&call->node->new_keys, key_hash, call->now_ms, new_ms)) return false;
+    /* The release of a forwarded lock must not take a second round trip. */
+    return call->command->flags & COMMAND_READ || !recent_has(&call->node->forwarded_keys, key_hash, call->now_ms, new_ms);
 }
 
 static bool is_missed(const struct call *call, const struct place *place) {
@@ -79,6 +83,20 @@ static int64_t rule_of(const struct call *call, const struct key_use *use) {
 }
 
 bool ask_covers(const struct call *call, const struct key_use *use) { return may_cover(call, use->at) && rule_of(call, use); }
+
+void ask_note_forwarded(const struct call *call) {
+    struct description d = {.made = false};
+    if (!command_specs(call->command)->any || !ask_may_cover(call)) return;
+    description_make(call, &d);
+    for (const struct key_use *use = d.at; use < d.at + d.keys; use++) {
+        struct key_ref ref;
+        if (use->flags & USE_NOT_KEY || !ask_covers(call, use)) continue;
+        use_shard(call, use, &ref);
+        recent_note(&call->node->forwarded_keys, ref.hash, call->now_ms);
+        recent_note(&call->node->new_keys, ref.hash, call->now_ms);
+    }
+    description_fini(&d);
+}
 
 /* Notes whose data the client has seen, for ANNEAL TOKEN. */
 static void note_seen(struct session *s, const struct gossip_token *by) {

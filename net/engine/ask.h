@@ -12,6 +12,10 @@ static inline bool ask_is_on(const struct node *node) {
     return atomic_load_explicit(&node->farthest_peer, memory_order_relaxed) && atomic_load_explicit(&node->asks, memory_order_relaxed);
 }
 
+static inline bool ask_has_far_peers(const struct node *node) {
+    return atomic_load_explicit(&node->farthest_peer, memory_order_relaxed) == PEER_FAR && ask_is_on(node);
+}
+
 #define ASK_NEW_MS_MOST 16000 /* more than the time for which ask_is_new holds */
 
 /* ask_is_new in fewer instructions. It may err towards true. */
@@ -45,6 +49,9 @@ static inline __attribute__((always_inline)) bool ask_applies(const struct call 
     if (call->command->asks_when == ASKS_AFTER_MISS && ask_trusts_hit(call)) return false;
     return !is_plain_set(call) && ask_may_cover(call);
 }
+
+/* The home has run this ordered write for another member's client, whose next writes run on that member. */
+void ask_note_forwarded(const struct call *call);
 
 /* For a handler that has not found its key, and has not begun its reply. True: the call will run again, so this miss does not count. */
 bool ask_takes_miss(const struct call *call);

@@ -33,7 +33,7 @@ class Users:
         except Failed as e:
             if has_ended and isinstance(e, Invalidated):  # the store has it again, and only the library's database refuses it
                 return None, cut_off
-            needs_far_server = browser.library.has_lock or not isinstance(self.store, Anneal)
+            needs_far_server = browser.library.is_ordered or not isinstance(self.store, Anneal)
             has_cause = was_down or self.is_server_down or needs_far_server and (cut_off or self.cut_off)
             if kind or not isinstance(e, Invalidated):
                 self.tally.count(judge.INTERRUPTED if has_cause else judge.UNAVAILABLE, self.phase, f'{browser.library.name}: {e} ({kind})')

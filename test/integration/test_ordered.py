@@ -226,6 +226,21 @@ def served_by_sequencer(clients, work):
     return figure(clients[0], "commands_served") - before
 
 
+def test_the_sequencer_shows_a_session_as_its_far_creator_has_saved_it():
+    """Django creates a session with SET NX, which runs at the sequencer, and fills it with SET, which does not."""
+    with distant("ab", "--ask-peers", "sess: 30000", delay_s=0.05) as (_, (home, far)):
+        def is_known():
+            key = "sess:" + os.urandom(8).hex()
+            assert far.set(key, "guest", nx=True) and far.set(key, "anna")
+            return home.get(key) == "anna"
+
+        until(is_known)  # the nodes have measured their round trip
+        assert all(is_known() for _ in range(5))
+        before = home.info()["gossip_asks_sent"]
+        assert far.set("sess:lock", "me", nx=True) and far.eval(UNLOCK, 1, "sess:lock", "me") == 1
+        assert home.info()["gossip_asks_sent"] == before
+
+
 def test_regions_that_contend_have_one_order(regions):
     contend(regions[1], "regions:")
 

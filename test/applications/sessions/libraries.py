@@ -16,6 +16,7 @@ class Library:
     site: str
     refreshed_by: str = "/"  # the request that extends a session
     has_lock: bool = False  # that holds across regions
+    is_ordered: bool = False  # some of its commands may run at a sequencer in another region
     has_index: bool = False
     has_guests: bool = True
     lists_devices: bool = False  # a user can end the sessions of other devices
@@ -40,16 +41,18 @@ class Library:
 
 LIBRARIES = {library.name: library for library in [
     Library("express", "Express", "express.js"),
-    Library("django", "Django", "django_cache.py", refreshed_by="/cart?ms=0"),
+    Library("django", "Django", "django_cache.py", refreshed_by="/cart?ms=0", is_ordered=True),
     Library("php", "PHP", "phpredis.php"),
-    Library("php_locks", "PHP with locks", "phpredis.php", has_lock=True),
+    Library("php_locks", "PHP with locks", "phpredis.php", has_lock=True, is_ordered=True),
     Library("laravel", "Laravel", "laravel.php"),
     Library("rack", "Rack", "rack.ru"),
-    Library("better_auth", "Better Auth", "better_auth.js", has_guests=False, lists_devices=True, in_scripts=("incr", "expire")),
-    Library("spring", "Spring Session", "spring.py"),
-    Library("spring_indexed", "Spring Session, indexed", "spring_indexed.py", has_index=True),
+    Library("better_auth", "Better Auth", "better_auth.js", has_guests=False, lists_devices=True, in_scripts=("incr", "expire"),
+            is_ordered=True),
+    Library("spring", "Spring Session", "spring.py", is_ordered=True),
+    Library("spring_indexed", "Spring Session, indexed", "spring_indexed.py", has_index=True, is_ordered=True),
     Library("aspnet", "ASP.NET Core", "aspnet.py"),
-    Library("oauth2_proxy", "oauth2-proxy", "oauth2_proxy.py", refreshed_by="/cart?ms=0", has_guests=False, is_proxy=True),
+    Library("oauth2_proxy", "oauth2-proxy", "oauth2_proxy.py", refreshed_by="/cart?ms=0", has_guests=False, is_proxy=True,
+            is_ordered=True),
 ]}
 assert set(SECTIONS) == {library.title for library in LIBRARIES.values()}, f"a library of {PAGE.name} has no site"
 
