@@ -110,6 +110,7 @@ void gossip_free(struct gossip *g) {
     vclock_fini(&g->replication->points.reached);
     expired_forget(g);
     pthread_mutex_destroy(&g->services->asks.sent.lock);
+    mem_free(g->services->asks.forwarded);
     express_free(g);
     touched_free(g);
     lost_writes_free(g);

@@ -406,6 +406,9 @@ bool gossip_told(struct gossip *g, const struct question *question, struct bytes
 bool gossip_told_open(struct gossip *g, struct bytes key, struct wire_reader *reader) MUST_CHECK; /* for shard_shown; call wire_close */
 void gossip_ask_stop(struct gossip *g, struct question *question); /* ends it with the answers so far */
 void gossip_ask_end(struct gossip *g, struct question *question);
+/* This node has written the key for a client of that node. For some seconds, questions about the key wait for that node's answer. */
+void gossip_note_forwarded(struct gossip *g, uint64_t key_hash, uint64_t node, int64_t now_us);
+uint64_t gossip_forwarder(struct gossip *g, uint64_t key_hash, int64_t now_us); /* that node, or 0 */
 
 /* Returns a hash of one shard, or of all if `shard` is -1. It is equal on nodes that hold the same data. */
 uint64_t gossip_digest(struct gossip *g, int64_t shard);

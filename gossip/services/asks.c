@@ -9,6 +9,9 @@
  * can answer in time. Node C may answer first, with only the first of two writes. So an answer ends the question once the
  * nodes that wrote its elements have answered, too. If no node has the key, the last answer ends it.
  *
+ * The home of an ordered command writes for another node's client, which goes on writing on its own node. So for a while the home names that
+ * node among the key's writers.
+ *
  * The client sees their answer, which is not stored: the write itself will soon come by the usual way. Questions and answers may be lost, so the
  * client waits for a limited time only.
  *
@@ -18,6 +21,13 @@
 
 #define FAR_KEY_BYTES 1024u
 #define ASK_BYTES 4096u /* a short message does not wait behind values */
+#define FORWARDED_PLACES 4096u
+#define FORWARDED_US 3000000
+
+struct forwarded_write {
+    uint64_t key_hash, node;
+    int64_t until_us;
+};
 
 struct question {
     uint64_t id, number, key_hash;
@@ -26,6 +36,7 @@ struct question {
     int64_t patience_us;
     bool sent, ended;
     struct buf awaited; /* nodes that have not answered yet */
+    struct buf spared;  /* those that need not answer, unless a later answer names them */
     uint64_t holder;   /* a node that has the key, and has not sent it; 0: none */
     struct buf told;   /* the last message that has something of the key */
     struct gossip_token by; /* who sent it */
@@ -82,7 +93,29 @@ void gossip_ask_end(struct gossip *g, struct question *q) {
     pthread_mutex_unlock(&g->services->asks.sent.lock);
     buf_fini(&q->told);
     buf_fini(&q->awaited);
+    buf_fini(&q->spared);
     mem_free(q);
+}
+
+void gossip_note_forwarded(struct gossip *g, uint64_t key_hash, uint64_t node, int64_t now_us) {
+    struct forwarded_write **all = &g->services->asks.forwarded;
+    pthread_mutex_lock(&g->services->asks.sent.lock);
+    if (!*all) *all = mem_zero(FORWARDED_PLACES, sizeof **all);
+    (*all)[key_hash % FORWARDED_PLACES] = (struct forwarded_write){key_hash, node, now_us + FORWARDED_US};
+    pthread_mutex_unlock(&g->services->asks.sent.lock);
+}
+
+static uint64_t forwarder_of(const struct gossip *g, uint64_t key_hash, int64_t now_us) {
+    if (!g->services->asks.forwarded) return 0;
+    const struct forwarded_write *w = &g->services->asks.forwarded[key_hash % FORWARDED_PLACES];
+    return w->key_hash == key_hash && now_us < w->until_us ? w->node : 0;
+}
+
+uint64_t gossip_forwarder(struct gossip *g, uint64_t key_hash, int64_t now_us) {
+    pthread_mutex_lock(&g->services->asks.sent.lock);
+    uint64_t node = forwarder_of(g, key_hash, now_us);
+    pthread_mutex_unlock(&g->services->asks.sent.lock);
+    return node;
 }
 
 bool gossip_told_open(struct gossip *g, struct bytes message, struct wire_reader *r) {
@@ -167,6 +200,9 @@ static bool write_told(struct gossip *g, struct wire_writer *w, const struct ask
     for (uint32_t i = 0; i < w->id_count; i++)
         if (w->ids[i] == g->config.self_index) wire_dot(w, dot_make(w->ids[i], shard_own(shard)));
     if (entered) shard_unlock(shard);
+    uint64_t node = w->id_count ? gossip_forwarder(g, key->key_hash, g->now.mono_us) : 0;
+    const struct member *forwarder = node ? member_of_node(g, node) : NULL;
+    if (forwarder) wire_mention(w, forwarder->replica);
     return w->body.data[before] != 0;
 }
 
@@ -207,20 +243,29 @@ struct answer {
 
 /* The dictionary of a TOLD names the writers of its key. */
 static void await_only_writers(struct gossip *g, struct question *q, const struct wire_reader *told) {
-    struct buf writers = {0};
+    uint64_t forwarder = forwarder_of(g, q->key_hash, g->now.mono_us);
+    buf_put(&q->spared, q->awaited.data, q->awaited.len);
+    q->awaited.len = 0;
+    if (node_list_remove(&q->spared, forwarder)) node_list_add(&q->awaited, forwarder);
     for (uint32_t i = 0; i < told->id_count; i++) {
         const struct member *m = member_find(g, replicas_id(g->config.replicas, told->ids[i]));
-        if (m && node_list_remove(&q->awaited, m->id.node)) node_list_add(&writers, m->id.node);
+        if (m && node_list_remove(&q->spared, m->id.node)) node_list_add(&q->awaited, m->id.node);
     }
-    buf_fini(&q->awaited);
-    q->awaited = writers;
     q->holder = 0;
+}
+
+static bool has_own_write(const struct member *from, const struct wire_reader *told) {
+    for (uint32_t i = 0; told && i < told->id_count; i++)
+        if (told->ids[i] == from->replica) return true;
+    return false;
 }
 
 /* Returns true if it ends its question. */
 static bool take_answer(struct gossip *g, const struct member *from, const struct answer *a) {
     struct question *q = requests_find(&g->services->asks.sent, request_id(a->number));
-    if (!q || q->ended || !node_list_remove(&q->awaited, from->id.node)) return false;
+    if (!q || q->ended) return false;
+    bool is_news = node_list_remove(&q->spared, from->id.node) && has_own_write(from, a->told);
+    if (!is_news && !node_list_remove(&q->awaited, from->id.node)) return false;
     if (a->told) {
         g->stats.asks_found += !q->told.len;
         buf_set(&q->told, message_with(a->told)->bytes);
@@ -231,6 +276,7 @@ static bool take_answer(struct gossip *g, const struct member *from, const struc
     }
     if (q->awaited.len) return false;
     if (!q->holder) return q->ended = true;
+    q->spared.len = 0;
     take_out(g, q);
     add_unsent(g, q);
     return false;

@@ -174,6 +174,7 @@ struct services {
     struct {                  /* asks.c */
         struct requests sent; /* its lock also guards the fields below */
         struct question *unsent;
+        struct forwarded_write *forwarded; /* by key hash; NULL until the first */
         uint64_t number;     /* the number of the last request */
         atomic_bool waiting; /* some requests are unsent */
     } asks;

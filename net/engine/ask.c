@@ -34,10 +34,9 @@ static bool is_plain_read(const struct call *call, const struct description *d) 
 
 bool ask_is_new(const struct call *call, uint64_t key_hash) {
     if (atomic_load_explicit(&call->node->farthest_peer, memory_order_relaxed) != PEER_FAR) return false;
-    int64_t new_ms = NEW_MS + gossip_trip_us(call->node->gossip) / 1000;
-    if (!recent_has(&call->node->new_keys, key_hash, call->now_ms, new_ms)) return false;
+    if (!recent_has(&call->node->new_keys, key_hash, call->now_ms, NEW_MS + gossip_trip_us(call->node->gossip) / 1000)) return false;
     /* The release of a forwarded lock must not take a second round trip. */
-    return call->command->flags & COMMAND_READ || !recent_has(&call->node->forwarded_keys, key_hash, call->now_ms, new_ms);
+    return call->command->flags & COMMAND_READ || !gossip_forwarder(call->node->gossip, key_hash, call->mono_us);
 }
 
 static bool is_missed(const struct call *call, const struct place *place) {
@@ -84,7 +83,7 @@ static int64_t rule_of(const struct call *call, const struct key_use *use) {
 
 bool ask_covers(const struct call *call, const struct key_use *use) { return may_cover(call, use->at) && rule_of(call, use); }
 
-void ask_note_forwarded(const struct call *call) {
+void ask_note_forwarded(const struct call *call, uint64_t node) {
     struct description d = {.made = false};
     if (!command_specs(call->command)->any || !ask_may_cover(call)) return;
     description_make(call, &d);
@@ -92,7 +91,7 @@ void ask_note_forwarded(const struct call *call) {
         struct key_ref ref;
         if (use->flags & USE_NOT_KEY || !ask_covers(call, use)) continue;
         use_shard(call, use, &ref);
-        recent_note(&call->node->forwarded_keys, ref.hash, call->now_ms);
+        gossip_note_forwarded(call->node->gossip, ref.hash, node, call->mono_us);
         recent_note(&call->node->new_keys, ref.hash, call->now_ms);
     }
     description_fini(&d);

@@ -50,8 +50,8 @@ static inline __attribute__((always_inline)) bool ask_applies(const struct call 
     return !is_plain_set(call) && ask_may_cover(call);
 }
 
-/* The home has run this ordered write for another member's client, whose next writes run on that member. */
-void ask_note_forwarded(const struct call *call);
+/* The home has run this ordered write for a client of that member, where the client's next writes run. */
+void ask_note_forwarded(const struct call *call, uint64_t node);
 
 /* For a handler that has not found its key, and has not begun its reply. True: the call will run again, so this miss does not count. */
 bool ask_takes_miss(const struct call *call);

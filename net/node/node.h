@@ -138,7 +138,6 @@ struct node {
     _Atomic uint64_t polls[NODE_POLLS]; /* of stream consumers (commands/types/stream_group_seen.c) */
     struct key_sample sample;           /* the keys that the doctor watches */
     struct recent new_keys, shown_keys; /* peers have created them; reads have found them on peers (engine/ask.c) */
-    struct recent forwarded_keys;       /* this node is their home, and has written them for another member's client */
 };
 
 struct node *node_new(const struct node_config *config);

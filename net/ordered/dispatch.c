@@ -169,12 +169,13 @@ static bool goes_on(const struct call *call) {
 
 static bool has_replied_well(const struct call *call, size_t before) { return call->out->len > before && call->out->data[before] != '-'; }
 
-static bool writes_for_member(struct ordering *o, const struct call *call) {
-    if (!session_remote(call->session) || !(call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT))) return false;
+static void note_forwarded(struct ordering *o, const struct call *call) {
+    if (!session_remote(call->session) || !(call->command->flags & (COMMAND_WRITE | COMMAND_SCRIPT))) return;
     pthread_mutex_lock(&o->lock);
-    bool is_member = asker_of(o, call->session);
+    const struct ordering_peer *asker = asker_of(o, call->session);
+    uint64_t node = asker ? asker->said.node : 0;
     pthread_mutex_unlock(&o->lock);
-    return is_member;
+    if (node) ask_note_forwarded(call, node);
 }
 
 static void run_here(struct ordering *o, struct call *call, const struct ordered_keys *keys) {
@@ -186,7 +187,7 @@ static void run_here(struct ordering *o, struct call *call, const struct ordered
     s->has_claimed_keys = keys->count || keys->stays;
     gate_run(call);
     s->has_claimed_keys = false;
-    if (ask_has_far_peers(call->node) && has_replied_well(call, before) && writes_for_member(o, call)) ask_note_forwarded(call);
+    if (ask_has_far_peers(call->node) && has_replied_well(call, before)) note_forwarded(o, call);
     if (call->command->watches && s->transaction) s->transaction->is_watched_at_home = true;
     if (s->wait.parked && goes_on(call))
         *(struct running_call *)wait_keep(s, &RUNNING) = (struct running_call){.keys = *keys};

@@ -1,6 +1,7 @@
 """With default options, locks, queues and transactions on several nodes give the results of one Redis."""
 import concurrent.futures
 import contextlib
+import itertools
 import os
 import signal
 import socket
@@ -39,11 +40,11 @@ def await_sequencer(clients):
 
 
 @contextlib.contextmanager
-def distant(regions, *options, delay_s=0.005, **more):
+def distant(regions, *options, delays_s=(0.005,), **more):
     """A node for each name of a region, whose gossip is delayed. Yields the cluster and its clients; the first node is the sequencer."""
     with contextlib.ExitStack() as stack:
         gossip = [free_port() for _ in regions]
-        doors = [f"127.0.0.1:{stack.enter_context(Wire(port, delay_s)).port}" for port in gossip]
+        doors = [f"127.0.0.1:{stack.enter_context(Wire(*door)).port}" for door in zip(gossip, itertools.cycle(delays_s))]
         own = {i: ["--gossip-port", str(gossip[i]), "--gossip-advertise", doors[i], "--region", name] for i, name in enumerate(regions)}
         common = "--shards", "8", "--threads", "2", "--join", ",".join(doors)
         cluster = stack.enter_context(Cluster(len(regions), *common, *options, own=own, awaits_peers=False, **more))
@@ -226,16 +227,16 @@ def served_by_sequencer(clients, work):
     return figure(clients[0], "commands_served") - before
 
 
-def test_the_sequencer_shows_a_session_as_its_far_creator_has_saved_it():
+def test_all_nodes_show_a_session_as_its_far_creator_has_saved_it():
     """Django creates a session with SET NX, which runs at the sequencer, and fills it with SET, which does not."""
-    with distant("ab", "--ask-peers", "sess: 30000", delay_s=0.05) as (_, (home, far)):
-        def is_known():
+    with distant("aab", "--ask-peers", "sess: 30000", delays_s=(0, 0, 0.05)) as (_, (home, neighbour, far)):
+        def is_known(reader):
             key = "sess:" + os.urandom(8).hex()
             assert far.set(key, "guest", nx=True) and far.set(key, "anna")
-            return home.get(key) == "anna"
+            return reader.get(key) == "anna"
 
-        until(is_known)  # the nodes have measured their round trip
-        assert all(is_known() for _ in range(5))
+        until(lambda: is_known(home) and is_known(neighbour))  # the nodes have measured their round trips
+        assert all(is_known(reader) for reader in [home, neighbour] * 4)
         before = home.info()["gossip_asks_sent"]
         assert far.set("sess:lock", "me", nx=True) and far.eval(UNLOCK, 1, "sess:lock", "me") == 1
         assert home.info()["gossip_asks_sent"] == before
@@ -367,7 +368,7 @@ def test_a_node_that_stops_loses_no_job_of_its_blocked_clients():
 
 
 def test_a_job_is_not_lost_to_a_worker_that_has_just_left():
-    with distant("ab", delay_s=0.1) as (cluster, (home, far)):
+    with distant("ab", delays_s=(0.1,)) as (cluster, (home, far)):
         for pop in ("BRPOP", "BLPOP"):
             with socket.create_connection(("127.0.0.1", cluster.ports[1])) as worker:
                 worker.sendall(f"{pop} {pop} 0\r\n".encode())
