@@ -115,7 +115,8 @@ def instructions(binary, name, count):
     counted = {"PEER": "read_deltas", "DELTA": "delta_write*"}.get(name.split("-")[-1], "resp_client_data")
     with tempfile.TemporaryDirectory() as folder:
         commands = commands_of(binary, name, ports, folder)
-        commands[0][:0] = [*servers.CALLGRIND, "--toggle-collect=" + counted, "--callgrind-out-file=build/callgrind." + name]
+        toggles = [f"--toggle-collect={counted}{suffix}" for suffix in ("", ".lto_priv.?")]  # the linker renames static functions
+        commands[0][:0] = [*servers.CALLGRIND, *toggles, "--callgrind-out-file=build/callgrind." + name]
         processes = [subprocess.Popen(command, stderr=subprocess.PIPE, text=True) for command in commands]
         try:
             with connect(ports[0]) as first, connect(ports[-1]) as last:
