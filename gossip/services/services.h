@@ -175,8 +175,8 @@ struct services {
         struct requests sent; /* its lock also guards the fields below */
         struct question *unsent;
         struct forwarded_write *forwarded; /* by key hash; NULL until the first */
-        uint64_t number;     /* the number of the last request */
-        atomic_bool waiting; /* some requests are unsent */
+        uint64_t number;                   /* the number of the last request */
+        atomic_bool waiting;               /* some requests are unsent */
     } asks;
     struct { /* trips.c */
         _Atomic int64_t slowest_us;
