@@ -206,10 +206,15 @@ class Server:
         self.process.wait(20 * PATIENCE)
         self.log.close()
 
+    def signal_if_running(self, number):
+        """The server may end by itself a moment before `timeout` does."""
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError, IndexError):
+            os.kill(self.pid(), number)
+
     def stop(self):
         """Ends it as an operator would; its exit code."""
         if self.process.poll() is None:
-            os.kill(self.pid(), signal.SIGTERM)
+            self.signal_if_running(signal.SIGTERM)
         code = self.process.wait(20 * PATIENCE)
         self.log.close()
         return code
@@ -217,11 +222,10 @@ class Server:
     def discard(self):
         """Ends it, and lets it wait for no peer; its exit code."""
         if self.process.poll() is None:
-            os.kill(self.pid(), signal.SIGTERM)
+            self.signal_if_running(signal.SIGTERM)
             with contextlib.suppress(subprocess.TimeoutExpired):
                 self.process.wait(1)
-            with contextlib.suppress(OSError, IndexError):
-                os.kill(self.pid(), signal.SIGINT)
+            self.signal_if_running(signal.SIGINT)
         code = self.process.wait(20 * PATIENCE)
         self.log.close()
         return code
