@@ -22,6 +22,8 @@ struct event_stream {
     struct event_cursor changes; /* changes of `sent` since the last step */
     struct buf records;          /* for the backlog, in the next step */
     struct buf counters;         /* scratch */
+    uint64_t taken_bytes;        /* of `items` */
+    uint64_t counted;            /* in the node's queues */
     /* Only the serving thread uses the fields below. */
     struct event_backlog backlog;
     struct buf items, changed_cursor, whole_cursor; /* valid during the current step */
@@ -51,6 +53,11 @@ static void add_record(struct event_stream *s, uint32_t shard, struct bytes item
     s->counters.len = 0;
 }
 
+/* A step copies the items to a downstream, and from there to its stream. Eviction must make room for a copy before that. */
+static void count(struct event_stream *s) {
+    queues_count(&s->host->node->queues, QUEUE_PUBSUB, &s->counted, 2 * (s->waiting.len + s->taken_bytes) + s->records.len);
+}
+
 static bool is_due(const struct event_stream *s) { return s->waiting.len || s->records.len >= RECORDS_BYTES; }
 
 void event_stream_hold(struct host *h, unsigned class, struct bytes stored_name, struct bytes item) {
@@ -61,6 +68,7 @@ void event_stream_hold(struct host *h, unsigned class, struct bytes stored_name,
     bool was_due = is_due(s);
     if (is_kept && s->records.len + item.len < event_backlog_limit(h->node) / 2) add_record(s, node_shard_of(h->node, stored_name), item);
     if (routing_event_classes(h) & class && s->waiting.len < waiting_max) buf_put_bytes(&s->waiting, item);
+    count(s);
     bool wakes = !was_due && is_due(s);
     pthread_mutex_unlock(&s->lock);
     if (wakes) grouped_ring(host_group(h), &host_group(h)->serving);
@@ -154,6 +162,8 @@ void event_stream_take(struct event_stream *s, const struct downstream *first) {
     struct buf records = s->records;
     s->items = s->waiting;
     s->records = s->waiting = (struct buf){0};
+    s->taken_bytes = s->items.len;
+    count(s);
     if (refreshes || s->changes.counters.count) put_cursor(&s->changes, node, &s->changed_cursor);
     if (needs_whole) make_whole_cursor(s);
     pthread_mutex_unlock(&s->lock);
@@ -196,6 +206,7 @@ void event_stream_free(struct event_stream *s) {
     for (uint32_t shard = 0; shard < s->host->node->shard_count; shard++) vclock_fini(&s->sent[shard]);
     event_cursor_clear(&s->changes);
     event_backlog_clear(&s->backlog, s->host->node);
+    queues_count(&s->host->node->queues, QUEUE_PUBSUB, &s->counted, 0);
     pthread_mutex_destroy(&s->lock);
     mem_free(s->sent);
     mem_free(s);

@@ -17,10 +17,11 @@ void downstream_count_unsent(struct downstream *peer) {
     peer->unsent.own_bytes = bytes;
 }
 
-/* Waiting notices count in used_memory beyond the budget of queues. */
+/* Waiting notices count in used_memory beyond the budget of queues. The copy that their stream makes of them when its buffer grows does
+ * not, and the memory bound has a sixteenth of maxmemory to spare. */
 size_t downstream_notice_limit(const struct downstream *peer) {
     uint64_t most = atomic_load(&host_front(peer->worker->host)->node->room.most);
-    return most ? min_u64(NOTICE_BYTES_MIN + most / 8, NOTICE_BYTES_MAX) : NOTICE_BYTES_MAX;
+    return most ? min_u64(NOTICE_BYTES_MIN + most / 16, NOTICE_BYTES_MAX) : NOTICE_BYTES_MAX;
 }
 
 /* The rest of the stream's backlog is replies, which have their own flow control. */
