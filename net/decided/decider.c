@@ -9,6 +9,7 @@
 
 #define FOLLOW_MS 20
 #define SUMMARY_MS 100
+#define ROOM_MS 2000
 #define SNAPSHOT_AGAIN_MS 1000
 #define SNAPSHOT_PACE 24U      /* snapshot bytes written for each byte that the Raft log grows meanwhile */
 #define LARGE_BYTES (4U << 20) /* a smaller snapshot does not matter for memory */
@@ -25,7 +26,7 @@ struct decider {
     struct logged_events events;
     struct buf batch_events;
     bool is_broken;
-    int64_t summary_us;
+    int64_t began_us, summary_us;
     uint64_t published_rule;
     uint64_t log_bytes; /* the Raft log's size when the snapshot began */
     uint64_t snapshot_index;
@@ -39,6 +40,16 @@ static struct gossip *gossip_of(const struct decider *d) { return node_wide(d->c
 /* The allocator keeps freed pages for a second, and a large piece seldom fits into them. */
 static void purge_before(uint64_t bytes) {
     if (bytes > LARGE_BYTES) mem_purge();
+}
+
+/* Evicts in advance, since eviction could not keep up with a snapshot or a proposal that holds all keys. False: too little could go. */
+static bool evict_at_once(struct node *front) {
+    for (;;) {
+        uint64_t before = node_mem_about(front);
+        room_shrink(front);
+        if (!room_make(front)) return false;
+        if (node_mem_about(front) >= before) return true;
+    }
 }
 
 /* ---------------------------------------------------------------- following */
@@ -68,6 +79,12 @@ static void load_snapshot(struct decider *d) {
     node_show_decided(d->replica.front, d->replica.node);
 }
 
+/* The voter has counted the keys of its snapshot, but a node that starts can evict for them only when it has heard its peers. */
+static bool awaits_room(const struct decider *d, int64_t now_us) {
+    struct node *front = d->config.host->node;
+    return !d->epoch && now_us < d->began_us + ROOM_MS * MS && !evict_at_once(front) && room_is_coming(front);
+}
+
 /* Applies entries only up to the view's commit index, so that steady writes do not postpone the next snapshot. */
 static void follow(struct decider *d, const struct voter_view *view) {
     if (d->epoch != view->epoch || d->applied < view->before) load_snapshot(d);
@@ -88,16 +105,12 @@ static void refuse_requests(struct decider *d) {
 
 /* ------------------------------------------------------------------ leading */
 
-/* Evicts in advance, since eviction could not keep up with a proposal that holds all keys. */
 static void make_room_for(struct decider *d, uint64_t proposal_bytes) {
     struct node *front = d->config.host->node;
-    uint64_t counted = 0, before;
+    uint64_t counted = 0;
     node_set_beside(front, node_mem_about(d->replica.node));
     queues_count(&front->queues, QUEUE_RAFT, &counted, proposal_bytes);
-    do {
-        before = node_mem_about(front);
-        room_shrink(front);
-    } while (room_make(front) && node_mem_about(front) < before);
+    evict_at_once(front);
     queues_count(&front->queues, QUEUE_RAFT, &counted, 0);
     purge_before(proposal_bytes);
 }
@@ -207,6 +220,7 @@ int64_t decider_step(struct decider *d) {
     struct voter_view view = voter_look(d->config.voter);
     int64_t now_us = node_now(d->config.host->node).mono_us, next_us = now_us + FOLLOW_MS * MS;
     if (atomic_load(&d->config.host->node->room.most)) mem_share_arena();
+    if (awaits_room(d, now_us)) return next_us;
     atomic_store(&host_consensus(d->config.host)->disk_fails, view.disk_fails);
     atomic_store(&host_consensus(d->config.host)->refusal, view.leadership ? view.refusal : NULL);
     logged_events_follow(&d->events, view.lineage);
@@ -234,6 +248,7 @@ uint64_t decider_digest(struct decider *d) { return gossip_digest(d->replica.nod
 struct decider *decider_new(const struct decider_config *config) {
     struct decider *d = mem_zero(1, sizeof *d);
     d->config = *config;
+    d->began_us = node_now(config->host->node).mono_us;
     d->events.node = config->host->node;
     d->replica.front = config->host->node;
     replica_reset(&d->replica);

@@ -43,7 +43,7 @@ def check(cluster, when):
 
 @pytest.mark.long
 @pytest.mark.parametrize("share", [SHARE, 0.4], ids=["promised", "beyond"])
-def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts(request, share):
+def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts(share):
     with voting(3, 3, *OPTIONS) as (cluster, clients):
         leader = leader_of(clients)
         c, follower = clients[leader], (leader + 1) % 3
@@ -60,7 +60,6 @@ def test_full_voters_keep_the_bound_in_snapshots_catch_up_and_restarts(request, 
         cluster.start(leader)
         settled(clients, 3)
         assert len(c.keys("q:*")) == count
-        request.applymarker(pytest.mark.xfail(share > SHARE, reason='the known defect "restart of a full voter"', strict=False))
         check(cluster, "restart")
 
 

@@ -282,6 +282,7 @@ struct voter *voter_open(const struct voter_config *config, struct buf *error) {
         voter_close(v);
         return NULL;
     }
+    footprint_count(v);
     gossip_listen(config->gossip, STREAM_RAFT, &v->mail.user);
     gossip_listen(config->gossip, STREAM_SNAPSHOT, &v->snapshot_mail.user);
     return v;
