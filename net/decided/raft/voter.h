@@ -29,7 +29,7 @@ struct voter_config {
     bool has_backup; /* leaders upload to an object store */
 };
 #define VOTER_LOG_BYTES (8U << 20)
-#define VOTER_PIECE_BYTES (256U << 10)
+#define VOTER_PIECE_BYTES ((256U << 10) - 16) /* with its flags, an entry must not spill into the next size class of malloc */
 
 /* Reads the disk. NULL: *error says why. */
 struct voter *voter_open(const struct voter_config *config, struct buf *error);
